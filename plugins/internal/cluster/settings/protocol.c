@@ -154,6 +154,11 @@ static bool has_edit(const struct settings_protocol *p)
     return p->files_digest != setting_list_files_digest(settings_fields_of(&p->record).list);
 }
 
+static uint64_t replicas_in(struct loom_slice list)
+{
+    return strtoul(setting_find(list, "cluster.replicas").value, NULL, 10);
+}
+
 /* edit_is_agreed() returns true if all voting members have read this node's edit. *ret_rank is the
  * number of those that come before this node. */
 static bool edit_is_agreed(struct settings_protocol *p, uint32_t *ret_rank)
@@ -161,15 +166,18 @@ static bool edit_is_agreed(struct settings_protocol *p, uint32_t *ret_rank)
     const struct settings_member *other = NULL;
     char obstacle[SETTINGS_REASON_BYTES] = "";
     bool is_edited = has_edit(p);
+    bool may_skip_one = settings_starts_replication(p, replicas_in(text_bytes(&p->files)));
     uint32_t n_voters = 0;
 
     *ret_rank = MEMBERS_MAX;
     SETTINGS_MEMBERS_EACH (member, p) {
         if (!is_edited || !member->is_voter) continue;
         if (member->id == cluster_self(p->cluster)) *ret_rank = n_voters;
-        else if (!node_is_present(p->cluster, member->id) ||
-                 (other == NULL && settings_peer_of(p, member->id).files_digest != p->files_digest))
-            other = member;
+        else if (!node_is_present(p->cluster, member->id)) other = member;
+        else if (settings_peer_of(p, member->id).files_digest != p->files_digest) {
+            if (!may_skip_one && other == NULL) other = member;
+            may_skip_one = false;
+        }
         n_voters++;
     }
     if (other != NULL)
@@ -198,8 +206,7 @@ static int build_record(struct settings_protocol *p, struct error *error)
     text_add_bytes(&list, present.list.data, present.list.len);
     if (p->is_edit) setting_list_edit(&list, text_bytes(&p->files), present.version + 1);
     else has_changed = setting_list_override(&list, p->command.changes, present.version + 1);
-    uint64_t replicas =
-        strtoul(setting_find(text_bytes(&list), "cluster.replicas").value, NULL, 10);
+    uint64_t replicas = replicas_in(text_bytes(&list));
 
     while (id == 0) random_entropy(&id, sizeof id);
     le_put(le_put(le_put(le_put(head, present.version + 1, 8), id, 8), present.id, 8),
