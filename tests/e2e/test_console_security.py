@@ -172,7 +172,7 @@ def test_logins_are_throttled_and_changes_are_audited(scene):
 @pytest.mark.needs_wal
 def test_a_swap_changes_every_node(scene):
     """Each node audits the swap under the user's name. The error names the nodes that refuse or cannot be reached."""
-    cluster = Cluster(scene, eviction__policy="lru")
+    cluster = Cluster(scene, eviction__policy="lru", cluster__wait="3s")
     directories = [scene.directory / f"audit-{i}" for i in range(3)]
     for i, directory in enumerate(directories):
         cluster.start(i, audit__dir=directory)
@@ -196,13 +196,12 @@ def test_a_swap_changes_every_node(scene):
         assert line["user"] == "ann" and line["from"].startswith("127.0.0.7:"), line
 
     cluster.kill(2)
-    until(lambda: ann.error("POST", "policy", name="sieve") is None, "the majority to confirm the swap", 60)
-    assert policies(2) == ["sieve"] * 2
+    assert "node-3 is unreachable" in ann.call_once("POST", "policy", name="sieve")["error"]["message"]
     cluster.start(2, server__admin_socket=scene.directory / "admin.sock", server__admin_socket_only="true")
     cluster.ready()
     refusal = ann.call("POST", "policy", name="fifo")["error"]["message"]
     assert "node-3 cannot apply it: server.admin_socket_only" in refusal
-    assert policies(2) == ["sieve"] * 2 and Console(cluster.nodes[2]).get("overview")["policy"] == "sieve"
+    assert policies(2) + [Console(cluster.nodes[2]).get("overview")["policy"]] == ["volatile-arc"] * 3
 
 
 def test_changes_of_keys_need_the_permission_and_are_audited(scene):

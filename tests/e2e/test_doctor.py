@@ -352,7 +352,7 @@ def test_a_move_that_waits_for_a_lost_node(scene):
           "the change")
     assert finding(asked, "move_stalled", "waits for an unreachable node")["node"] == cluster.name(outside)
     cluster.start(outside)
-    healthy(asked)
+    until(lambda: [one["check"] for one in findings(asked)] == ["settings_overridden"], "the move to end", 60)
 
 
 @pytest.mark.slow

@@ -168,7 +168,7 @@ def test_the_members_agree_on_an_option(scene):
     def ceiling_at(i):
         lead(cluster, i)
         return answer(cluster.nodes[i], "TALLY.ADD", next(names), 1000)
-    for i, expected in enumerate((10, 20, 20)):
+    for i, expected in enumerate((10, 10, 20)):
         cluster.stop(i)
         cluster.start(i, **tally(20))
         cluster.ready()

@@ -288,12 +288,13 @@ static int set_values(struct config *config, const struct text *changes, bool is
 
             if (is_of_policy == is_option) text_add_bytes(&pairs, &pair, sizeof pair);
         }
+    struct config_trial trial = {0};
     int rc = changes->failed || pairs.failed ? error_set(error, LOOM_E_NOMEM, "out of memory") : 0;
 
     if (rc == 0 && pairs.used > 0)
         rc = config_set_agreed(config, (const void *)pairs.at,
-                               pairs.used / sizeof(struct config_pair),
-                               is_trial ? &(struct config_trial){0} : NULL, &at, error);
+                               pairs.used / sizeof(struct config_pair), is_trial ? &trial : NULL,
+                               &at, error);
     text_free(&pairs);
     return rc;
 }
