@@ -30,7 +30,10 @@ def read_loop(reader, writer=None, keys=KEYS, value="secret-value"):
     for at in range(0, len(keys), 50):
         batch = keys[at:at + 50]
         values = ask_all(reader, [("GET", key) for key in batch])
-        ask_all(writer or reader, [("SET", key, value) for key, found in zip(batch, values) if found is None])
+        missing = [key for key, found in zip(batch, values) if found is None]
+        ask_all(writer or reader, [("SET", key, value) for key in missing])
+        if writer and missing:  # A follower that lags would find keys that the leader has evicted.
+            until(lambda key=missing[-1]: reader.ask("TYPE", key) == "string", "the reader to catch up")
 
 
 def report(wire, *words):
@@ -311,10 +314,11 @@ def started(scene, **options):
 @pytest.mark.slow
 def test_a_cluster_counts_readonly_reads(scene):
     cluster, wires = started(scene, cluster__groups=1)
-    follower = 1 if cluster.status(0)["leaders"][0] == cluster.name(0) else 0
-    reader = cluster.nodes[follower].wire(limit_s=60)
+    leader = int(cluster.calm().status(0)["leaders"][0][-1]) - 1
+    reader = cluster.nodes[leader - 1].wire(limit_s=60)
     assert reader.ask("READONLY") == "OK"
-    read_until(lambda: all(shows_the_loop(report(wire)) for wire in wires), "estimates on all nodes", reader, wires[0])
+    read_until(lambda: all(shows_the_loop(report(wire)) for wire in wires), "estimates on all nodes", reader,
+               wires[leader])
     until(lambda: "following" in [report(wire, "LOCAL")["nodes"][0]["state"] for wire in wires], "a follower's state")
 
 
