@@ -313,7 +313,7 @@ static int find_plan(struct settings *s, struct loom_slice list, const struct te
                      enum attempt attempt, struct plan_of_values *plan, struct error *error)
 {
     struct config *config = s->server->config;
-    struct error later;
+    struct error later = {0};
     int rc = LOOM_E_CONFIG;
 
     config_lock(config);
