@@ -236,7 +236,7 @@ struct call {
      * another node. */
     bool detached;
     bool admin_filtered; /* True if FILTER_ADMINISTRATIVE has selected the call (filter.h). */
-    bool postponed;      /* True if a filter holds the call. */
+    bool postponed;      /* True if the call is held until requests_wake() or the next tick. */
     /* True if the call is one step of another command, which publishes the keyspace event itself.
      * For a script's command, it means that an earlier run has shown the command to MONITOR. */
     bool suppress_events;

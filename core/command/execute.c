@@ -761,6 +761,7 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     else run_authorized(x, call, prepared);
     if (timed) {
         prepared->ns = clock_monotonic_ns() - start_ns + 1;
+        prepared->not_run |= call->postponed; /* EXEC can be held after it has begun. */
         all_timed->n++;
         all_timed->ns += prepared->ns;
         if (prepared->ns >= slow_ns && !prepared->not_run) filters_report_slow(call, prepared->ns);

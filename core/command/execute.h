@@ -42,7 +42,7 @@ struct error_stats {
 enum execute_action {
     EXECUTE_NOW,   /* The executor runs the command now. */
     EXECUTE_TAKEN, /* The hook has taken over the command and its reply. */
-    EXECUTE_HOLD   /* The command must wait until the session's pending requests have finished. */
+    EXECUTE_HOLD   /* The command must wait, as hooks.hold() describes. */
 };
 
 struct refusal;        /* Defined by the ACL plugin. */

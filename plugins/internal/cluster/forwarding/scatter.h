@@ -47,8 +47,9 @@ enum scatter_where {
 enum scatter_where scatter_classify(const struct submit_queue *queue, const struct call *call,
                                     bool strict, uint32_t *ret_group, const char **ret_error);
 /* scatter_propose() splits a SCATTER_SEVERAL command and batches its parts. It returns
- * EXECUTE_TAKEN. *ret is the parent request, which completes when all parts do and may be complete
- * already. If *ret is NULL, the reply has been written directly. */
+ * EXECUTE_HOLD after scatter_awaits_leader(), and otherwise EXECUTE_TAKEN. *ret is then the parent
+ * request, which completes when all parts do and may be complete already. If *ret is NULL, the
+ * reply has been written directly. */
 enum execute_action scatter_propose(struct submit_queue *queue, struct call *call, bool strict,
                                     struct request **ret);
 /* scatter_again() submits a request that was routed before a split, and is not counted as in
