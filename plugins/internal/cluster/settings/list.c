@@ -110,13 +110,18 @@ bool setting_list_override(struct text *list, struct loom_slice changes, uint64_
     return has_changed;
 }
 
-uint64_t setting_list_files_digest(struct loom_slice list)
+uint64_t setting_list_files_digest_without(struct loom_slice list, const char *name)
 {
     uint64_t sum = 1; /* The digest 0 stands for a node that has not answered. */
 
     SETTINGS_EACH (setting, list)
-        if (strcmp(setting.file_value, SETTING_DEFAULT) != 0)
+        if (strcmp(setting.file_value, SETTING_DEFAULT) != 0 && strcmp(setting.name, name) != 0)
             sum += hash_key(setting.file_value, strlen(setting.file_value), 0,
                             hash_key(setting.name, strlen(setting.name), 0, 0));
     return sum;
+}
+
+uint64_t setting_list_files_digest(struct loom_slice list)
+{
+    return setting_list_files_digest_without(list, "");
 }

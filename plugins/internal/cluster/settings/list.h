@@ -51,5 +51,6 @@ void setting_list_edit(struct text *list, struct loom_slice files, uint64_t vers
 bool setting_list_override(struct text *list, struct loom_slice changes, uint64_t version);
 /* setting_list_files_digest() hashes the stated file values, regardless of their order. */
 uint64_t setting_list_files_digest(struct loom_slice list);
+uint64_t setting_list_files_digest_without(struct loom_slice list, const char *name);
 
 #endif

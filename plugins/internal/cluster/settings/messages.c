@@ -181,7 +181,7 @@ static bool lacks_edit(const struct settings_protocol *p, struct loom_slice reco
 
     for (uint32_t i = 0; i < p->n_members; i++)
         is_voter |= p->members[i].id == cluster_self(p->cluster) && p->members[i].is_voter;
-    if (settings_starts_replication(p, settings_record_parse(record).replicas)) return false;
+    if (settings_starts_replication(p, settings_record_parse(record).list)) return false;
     return is_voter && digest != p->files_digest &&
            digest != setting_list_files_digest(settings_fields_of(&p->record).list);
 }

@@ -11,6 +11,7 @@
 
 #define POLL_MS 500u /* The longest pause between two questions to a member that is awaited. */
 #define POLL_MIN_MS 5u
+#define REPLICAS "cluster.replicas"
 #define ATTEMPTS_MAX 100u /* A command ends after this many other changes have come first. */
 
 #define SETTINGS_MEMBERS_EACH(member, p)                                                           \
@@ -154,19 +155,33 @@ static bool has_edit(const struct settings_protocol *p)
     return p->files_digest != setting_list_files_digest(settings_fields_of(&p->record).list);
 }
 
-static uint64_t replicas_in(struct loom_slice list)
+static uint64_t replicas_in(const struct settings_protocol *p, const char *value)
 {
-    return strtoul(setting_find(list, "cluster.replicas").value, NULL, 10);
+    uint64_t replicas = strtoul(value, NULL, 10);
+
+    return replicas != 0 ? replicas : p->hooks.default_replicas;
 }
 
-/* edit_is_agreed() returns true if all voting members have read this node's edit. *ret_rank is the
- * number of those that come before this node. */
+bool settings_starts_replication(const struct settings_protocol *p, struct loom_slice list)
+{
+    const struct settings_fields present = settings_fields_of(&p->record);
+    uint64_t replicas = replicas_in(p, setting_find(list, REPLICAS).file_value), n_voters = 0;
+
+    SETTINGS_MEMBERS_EACH (member, p) n_voters += member->is_voter;
+    return present.replicas == 1 && replicas > 1 && replicas <= n_voters &&
+           strcmp(setting_find(present.list, REPLICAS).file_value, "1") == 0 &&
+           setting_list_files_digest_without(list, REPLICAS) ==
+               setting_list_files_digest_without(present.list, REPLICAS);
+}
+
+/* edit_is_agreed() returns true if all voting members have read this node's edit, or all but one
+ * for settings_starts_replication(). *ret_rank is the number of voters before this node. */
 static bool edit_is_agreed(struct settings_protocol *p, uint32_t *ret_rank)
 {
     const struct settings_member *other = NULL;
     char obstacle[SETTINGS_REASON_BYTES] = "";
     bool is_edited = has_edit(p);
-    bool may_skip_one = settings_starts_replication(p, replicas_in(text_bytes(&p->files)));
+    bool may_skip_one = settings_starts_replication(p, text_bytes(&p->files));
     uint32_t n_voters = 0;
 
     *ret_rank = MEMBERS_MAX;
@@ -206,11 +221,10 @@ static int build_record(struct settings_protocol *p, struct error *error)
     text_add_bytes(&list, present.list.data, present.list.len);
     if (p->is_edit) setting_list_edit(&list, text_bytes(&p->files), present.version + 1);
     else has_changed = setting_list_override(&list, p->command.changes, present.version + 1);
-    uint64_t replicas = replicas_in(text_bytes(&list));
+    uint64_t replicas = replicas_in(p, setting_find(text_bytes(&list), REPLICAS).value);
 
     while (id == 0) random_entropy(&id, sizeof id);
-    le_put(le_put(le_put(le_put(head, present.version + 1, 8), id, 8), present.id, 8),
-           replicas != 0 ? replicas : p->hooks.default_replicas, 1);
+    le_put(le_put(le_put(le_put(head, present.version + 1, 8), id, 8), present.id, 8), replicas, 1);
     text_free(&p->next);
     text_add_bytes(&p->next, head, sizeof head);
     text_add_bytes(&p->next, text_bytes(&list).data, list.used);

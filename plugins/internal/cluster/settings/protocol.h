@@ -115,12 +115,10 @@ static inline struct settings_fields settings_fields_of(const struct text *recor
     return settings_record_parse(text_bytes(record));
 }
 
-/* settings_starts_replication() returns true if an edit to this number of replicas needs only the
- * files of all members but one. With one replica, the restart of that member would be an outage. */
-static inline bool settings_starts_replication(const struct settings_protocol *p, uint64_t replicas)
-{
-    return settings_fields_of(&p->record).replicas == 1 && replicas > 1 && replicas <= p->n_members;
-}
+/* settings_starts_replication() returns true if the file values in the list raise cluster.replicas
+ * from 1 and change nothing else. Such an edit needs only the files of all voting members but one,
+ * because the restart of that member would be an outage. */
+bool settings_starts_replication(const struct settings_protocol *p, struct loom_slice list);
 
 /* ---- messages.c ------------------------------------------------------------------------------ */
 
