@@ -3,12 +3,14 @@ that a graceful stop causes no error at the other nodes."""
 import concurrent.futures
 import itertools
 import threading
+import time
 
 import pytest
 
 from kit.cache_cluster import balanced, cache_cluster, pipeline
 from kit.cluster import Cluster, lead
 from kit.doctor import finding, findings
+from kit.loomctl import ctl
 from kit.network import Network
 from kit.row_service import RowService
 from kit.until import until
@@ -128,11 +130,51 @@ def test_leader_whose_database_is_read_only_yields(scene, is_timed):
     cluster = Cluster(scene)
     services = start_with_database_each(scene, cluster, write="behind")
     leader = int(cluster.calm().status(0)["leaders"][0][-1]) - 1
+    other = cluster.nodes[leader - 1]
     services[leader].statuses["PUT"] = 503
-    ids = itertools.count()
-    until(lambda: ask(cluster.nodes[leader - 1], "SET", f"t:{next(ids)}", 1) == "OK" and "0" in services[0].rows,
-          "another leader to store the first row", heal_limit_s(is_timed))
-    finding(cluster.nodes[leader - 1], "node_impaired", cluster.name(leader), "source unusable")
+    assert ask(other, "MSET", "t:a", 1, "t:b", 1) == "OK"
+    until(lambda: "a" in services[0].rows, "another leader to store the first row", heal_limit_s(is_timed))
+    finding(other, "node_impaired", cluster.name(leader), "source unusable")
+    services[leader].statuses.clear()
+    ctl(other, "cluster", "rebalance")
+    until(lambda: cluster.status(0)["leaders"][0] == cluster.name(leader), "the leadership to return at once", 30)
+
+
+def count_requests(service, method):
+    return sum(request[0] == method for request in service.requests)
+
+
+def test_rows_that_always_fail_do_not_drive_off_the_next_leader(scene):
+    cluster = Cluster(scene)
+    services = start_with_database_each(scene, cluster, write="behind")
+    term = cluster.calm().status(0)["terms"][0]
+    for service in services:
+        service.statuses.update({("PUT", "a"): 500, ("PUT", "b"): 500})
+    assert ask(cluster.nodes[0], "MSET", "t:a", 1, "t:b", 1) == "OK"
+    until(lambda: cluster.status(0)["terms"][0] > term, "the first leader to yield", 60)
+    second = services[int(cluster.ready().status(0)["leaders"][0][-1]) - 1]
+    until(lambda: count_requests(second, "GET") > 12, "the next to try for longer than it takes to yield", 120)
+    assert cluster.status(0)["terms"][0] == term + 1
+
+
+@pytest.mark.long
+@pytest.mark.timeout(420)
+def test_a_database_that_is_read_only_for_all_moves_the_leader_twice(scene):
+    cluster = Cluster(scene)
+    services = start_with_database_each(scene, cluster, write="behind")
+    before = cluster.calm().status(0)
+    for service in services:
+        service.statuses["PUT"] = 503
+    ids, end_s = itertools.count(), time.monotonic() + 100  # The first leader's pause would be over by then.
+
+    def has_written_long_enough():
+        ask(cluster.nodes[0], "SET", f"t:{next(ids) % 100}", 1)
+        return time.monotonic() > end_s
+    until(has_written_long_enough, "the end of the outage", 120)
+    assert cluster.status(0)["terms"][0] == before["terms"][0] + 2
+    for service in services:
+        service.statuses.clear()
+    until(lambda: cluster.status(0)["leaders"] == before["leaders"], "the leadership to return by itself", 200)
 
 
 def test_a_row_that_always_fails_is_no_outage(scene):
@@ -145,7 +187,7 @@ def test_a_row_that_always_fails_is_no_outage(scene):
     leader = int(cluster.status(0)["leaders"][0][-1]) - 1
     assert ask(cluster.nodes[leader], "GET", "t:bad").startswith("IOERR")
     assert ask(cluster.nodes[leader], "SET", "t:bad", 1) == "OK"
-    until(lambda: sum(request[0] == "GET" for request in services[leader].requests) > 12,
+    until(lambda: count_requests(services[leader], "GET") > 12,
           "the leader to try for longer than it takes to yield", 120)
     assert cluster.status(0)["terms"] == before and "node_impaired" not in str(findings(cluster.nodes[0]))
 
@@ -157,10 +199,8 @@ def test_a_database_that_is_down_for_all_moves_the_leader_twice(scene):
     for service in services:
         set_outage(service, True)
     assert ask(cluster.nodes[0], "SET", "t:a", 1) == "OK"
-
-    def probes(service):
-        return sum(request[0] == "GET" for request in service.requests)
-    until(lambda: min(map(probes, services)) > 12, "each node to try for longer than it takes to yield", 90)
+    until(lambda: min(count_requests(service, "GET") for service in services) > 12,
+          "each node to try for longer than it takes to yield", 90)
     assert cluster.status(0)["terms"][0] == term + 2
     assert not any("readiness withdrawn" in node.log() for node in cluster.nodes)
 

@@ -58,8 +58,11 @@ void faults_tick(struct server *server)
     struct node_faults faults = {.is_unready = is_otherwise_unready(server),
                                  .lacks_users = acl_lacks_lease(server)};
 
+    if (fitness_take_ended_probation(server->cluster) && sources != NULL)
+        sources->forget_failed_stores();
     if (sources != NULL && LOAD_RELAXED(server->serving))
-        sources->count_faults(&faults.n_leader_sources, &faults.n_databases);
+        sources->count_faults(fitness_is_impaired(server->cluster), &faults.n_leader_sources,
+                              &faults.n_databases);
     fitness_set_faults(server->cluster, faults);
     *next_ms = now_ms + COLLECT_EVERY_MS;
 }
@@ -81,8 +84,8 @@ void diagnose_impairment(struct diagnosis *d)
                   (int)names.used, names.at, effect);
     if (fitness_of(d->server->cluster, t->nodes[0].id).n_leader_sources > 0)
         d->report(d, FINDING_BAD, NULL,
-                  "source unusable: this node lacks a source or cannot reach its database%s. Check "
-                  "its section and its network connection",
+                  "source unusable: this node lacks a source or cannot write to its database%s. "
+                  "Check its section and its connection, and then run loomctl cluster rebalance",
                   effect);
     text_free(&names);
 }

@@ -10,8 +10,11 @@ struct sources_api {
     /* is_reserved() returns true if clients must not see the keys of a database. [any-thread] */
     bool (*is_reserved)(uint8_t db);
     /* count_faults() counts the sources whose commands would fail if this node led their groups,
-     * and the sources from which it cannot load. [any-thread] */
-    void (*count_faults)(uint8_t *ret_n_leader_sources, uint8_t *ret_n_databases);
+     * and the sources from which it cannot load. is_impaired is true while another voter can do
+     * more. Call it regularly. [any-thread] */
+    void (*count_faults)(bool is_impaired, uint8_t *ret_n_leader_sources, uint8_t *ret_n_databases);
+    /* forget_failed_stores() ends the faults that only another store could disprove. [any-thread] */
+    void (*forget_failed_stores)(void);
 };
 
 #endif

@@ -208,8 +208,8 @@ const struct module sources_module = {
     .services =
         (const struct service[]){
             {SERVICE_CHECKS, sources_checks},
-            {SERVICE_SOURCES,
-             &(const struct sources_api){sources_is_reserved, prober_count_faults}},
+            {SERVICE_SOURCES, &(const struct sources_api){sources_is_reserved, prober_count_faults,
+                                                          prober_forget_failed_stores}},
             {SERVICE_SETTINGS_OBSERVER, &(const struct settings_observer){refusals_update}},
             {0}},
     .tick = sources_tick,

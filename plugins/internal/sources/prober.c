@@ -32,20 +32,30 @@ static void remember_row(struct source *source, const struct loom_source_row *ro
     memcpy(rows->id, row->id, row->id_bytes);
 }
 
-/* note_failed_store() detects a database that only answers loads, such as a standby. No probe can
- * show that this has ended, so the node tries to lead again after a pause. The pause is as long as
- * the fault has lasted, so it doubles. The caller holds sources.lock. */
-static void note_failed_store(struct source *source, const struct work_item *item, uint64_t now_ms)
+/* note_failed_store() detects a database that only answers loads, such as a standby. A series of
+ * failures begins only with a new write, because a row that always fails is retried forever and
+ * follows the leader. The caller holds sources.lock. */
+static void note_failed_store(const struct worker_thread *worker, const struct work_item *item,
+                              uint64_t now_ms)
 {
-    struct failed_stores *failed = &source->probe.stores;
+    struct failed_stores *failed = &worker->source->probe.stores;
     uint64_t row_hash = sources_hash(slice_of(item->row.id, item->row.id_bytes));
 
-    if (failed->since_ms == 0) *failed = (struct failed_stores){now_ms, 0, row_hash};
-    uint64_t pause_ms = now_ms - failed->since_ms;
-
-    if (row_hash == failed->first_row_hash || pause_ms < UNREACHABLE_MS) return;
-    if (pause_ms < UNWRITABLE_MIN_MS) pause_ms = UNWRITABLE_MIN_MS;
-    failed->until_ms = now_ms + (pause_ms < UNWRITABLE_MAX_MS ? pause_ms : UNWRITABLE_MAX_MS);
+    if (failed->since_ms == 0 || now_ms >= failed->last_ms + UNWRITABLE_MIN_MS) {
+        if (!item->is_first_attempt) return;
+        failed->since_ms = now_ms;
+        failed->first_row_hash = row_hash;
+        failed->has_several_rows = false;
+    }
+    failed->last_ms = now_ms;
+    failed->has_several_rows |= worker->batch.n_rows > 1 || row_hash != failed->first_row_hash;
+    if (!failed->has_several_rows || now_ms < failed->since_ms + UNREACHABLE_MS ||
+        now_ms < failed->until_ms)
+        return;
+    /* No probe can show that this fault has ended, so the node tries again after a pause. */
+    failed->pause_ms = failed->pause_ms == 0 ? UNWRITABLE_MIN_MS : 2 * failed->pause_ms;
+    if (failed->pause_ms > UNWRITABLE_MAX_MS) failed->pause_ms = UNWRITABLE_MAX_MS;
+    failed->until_ms = now_ms + failed->pause_ms;
 }
 
 void prober_record(struct worker_thread *worker, const struct work_item *item)
@@ -62,7 +72,7 @@ void prober_record(struct worker_thread *worker, const struct work_item *item)
     /* An outage that has ended explains the stores that failed during it. */
     if (has_answer && (worker->is_storing || is_unreachable(source, now_ms)))
         source->probe.stores = (struct failed_stores){0};
-    else if (worker->is_storing) note_failed_store(source, item, now_ms);
+    else if (worker->is_storing) note_failed_store(worker, item, now_ms);
     source->probe.fails_loads |= worker->step == loader_step;
     if (has_answer) {
         source->probe.fails_loads = false;
@@ -101,7 +111,14 @@ void prober_step(struct worker_thread *worker)
     worker_call(worker, false, NULL);
 }
 
-void prober_count_faults(uint8_t *ret_n_leader_sources, uint8_t *ret_n_databases)
+void prober_forget_failed_stores(void)
+{
+    pthread_mutex_lock(&sources.lock);
+    SOURCES_EACH (source) source->probe.stores = (struct failed_stores){0};
+    pthread_mutex_unlock(&sources.lock);
+}
+
+void prober_count_faults(bool is_impaired, uint8_t *ret_n_leader_sources, uint8_t *ret_n_databases)
 {
     uint32_t n_leader_sources = refusals_count(), n_databases = 0;
 
@@ -109,11 +126,14 @@ void prober_count_faults(uint8_t *ret_n_leader_sources, uint8_t *ret_n_databases
     uint64_t now_ms = clock_boot_ms();
 
     SOURCES_EACH (source) {
-        bool is_down = is_unreachable(source, now_ms);
+        struct failed_stores *failed = &source->probe.stores;
+        bool is_down = is_unreachable(source, now_ms), is_unwritable = now_ms < failed->until_ms;
 
+        /* The pause passes only while another voter does better. Otherwise the leadership would
+         * circle for as long as the database is read-only for all. */
+        if (is_unwritable && !is_impaired) failed->until_ms = now_ms + failed->pause_ms;
         /* The leader stores a row, but the client's own node loads it. */
-        n_leader_sources +=
-            source_writes(source) && (is_down || now_ms < source->probe.stores.until_ms);
+        n_leader_sources += source_writes(source) && (is_down || is_unwritable);
         n_databases += is_down && source->probe.fails_loads;
     }
     pthread_mutex_unlock(&sources.lock);

@@ -132,7 +132,9 @@ struct source {
             char id[SOURCE_KEY_MAX];
         } rows[2];
         struct failed_stores { /* The calls that have failed since a row was last stored. */
-            uint64_t since_ms, until_ms, first_row_hash;
+            uint64_t since_ms, last_ms, first_row_hash;
+            bool has_several_rows;
+            uint64_t pause_ms, until_ms; /* The node reports a fault until then. */
         } stores;
         struct idle_workers idle;
     } probe;

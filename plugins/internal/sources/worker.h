@@ -172,7 +172,8 @@ void prober_step(struct worker_thread *worker);
 
 /* prober_record() notes the outcome of a call, of which `item` has the best result. */
 void prober_record(struct worker_thread *worker, const struct work_item *item);
-/* prober_count_faults() implements struct sources_api. */
-void prober_count_faults(uint8_t *ret_n_leader_sources, uint8_t *ret_n_databases);
+/* These two functions implement struct sources_api. */
+void prober_forget_failed_stores(void);
+void prober_count_faults(bool is_impaired, uint8_t *ret_n_leader_sources, uint8_t *ret_n_databases);
 
 #endif

@@ -1,4 +1,6 @@
 /* This file compares what this node can do with what the other members can do (fitness.h). */
+#include <string.h>
+
 #include "core/base/log.h"
 #include "plugins/internal/cluster/node/cluster_private.h"
 
@@ -193,5 +195,18 @@ void fitness_end_probation(struct cluster *c)
 {
     pthread_mutex_lock(&c->lock);
     c->fitness.probation_until_ms = 0;
+    c->fitness.has_ended_probation = true;
+    /* The other plugins need a moment to withdraw their faults. */
+    memset(c->fitness.fitter_ms, 0, sizeof c->fitness.fitter_ms);
     pthread_mutex_unlock(&c->lock);
+}
+
+bool fitness_take_ended_probation(struct cluster *c)
+{
+    pthread_mutex_lock(&c->lock);
+    bool has_ended = c->fitness.has_ended_probation;
+
+    c->fitness.has_ended_probation = false;
+    pthread_mutex_unlock(&c->lock);
+    return has_ended;
 }

@@ -46,7 +46,8 @@ struct fitness {
     /* These times rise while their condition holds, and fall more slowly otherwise. A link
      * that flaps thus counts as broken. */
     uint32_t fitter_ms[CLUSTER_NODES_MAX], outranked_ms;
-    bool is_impaired; /* True if a voter's penalty is lower now, during a probation. */
+    bool is_impaired;         /* True if a voter's penalty is lower now, during a probation. */
+    bool has_ended_probation; /* Any thread may write this member too. */
     uint64_t ran_ms, probation_until_ms;
 };
 
@@ -75,5 +76,7 @@ struct fitness_report fitness_of(struct cluster *c, uint64_t id);
 bool fitness_is_impaired(struct cluster *c);
 /* fitness_end_probation() is for an operator who knows that the fault has ended. [any-thread] */
 void fitness_end_probation(struct cluster *c);
+/* fitness_take_ended_probation() returns true once after each such call. [any-thread] */
+bool fitness_take_ended_probation(struct cluster *c);
 
 #endif
