@@ -459,8 +459,9 @@ def test_an_edited_policy_protects_the_keys_of_a_node_that_starts_long_before_th
         nodes.kill(i)
     node = nodes.start(first, SMALL, eviction__policy="none")
     until(lambda: " ready: " in node.log() and figures(node)["uptime_in_seconds"] > 35, "the wait for voters", 120)
-    # Two nodes elect a leader, but only the third gives the edit its majority.
-    started = [node, second := nodes.start(others[0], SMALL)]
+    assert "edit waits for the other members" in node.log()
+    # Two nodes elect a leader, but the edit takes effect only with the third.
+    started = [node, second := nodes.start(others[0], SMALL, eviction__policy="none")]
     until(lambda: " ready: " in second.log() and figures(second)["uptime_in_seconds"] > 15, "a leader to settle", 120)
     started.append(nodes.start(others[1], SMALL, eviction__policy="none"))
     until(lambda: [node for node in started if node.process.poll() is not None or ADOPTED in node.log()],
