@@ -81,8 +81,8 @@ def test_a_cluster_client_does_not_overlook_a_group_without_a_leader(scene):
     for read in ([("DBSIZE",)], [("KEYS", "*")], [("SCAN", 0)], [("MULTI",), ("DBSIZE",), ("EXEC",)]):
         until(lambda read=read: "CLUSTERDOWN" in str(pipeline(cluster.nodes[0], [("CLUSTER", "SLOTS"), *read])[-1]),
               f"{read} to fail")
-    *_, counts = pipeline(cluster.nodes[0], [("CONFIG", "RESETSTAT"), ("CLUSTER", "SLOTS"), *read, ("INFO", "commandstats")])
-    assert b"cmdstat_exec:calls=1," in counts
+    counted = [("CONFIG", "RESETSTAT"), ("CLUSTER", "SLOTS"), *read, ("INFO", "commandstats")]
+    assert b"cmdstat_exec:calls=1," in pipeline(cluster.nodes[0], counted)[-1]
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ struct sources_api {
      * and the sources from which it cannot load. is_impaired is true while another voter can do
      * more. Call it regularly. [any-thread] */
     void (*count_faults)(bool is_impaired, uint8_t *ret_n_leader_sources, uint8_t *ret_n_databases);
-    /* forget_failed_stores() ends the faults that only another store could disprove. [any-thread] */
+    /* forget_failed_stores() ends the faults that only a store could disprove. [any-thread] */
     void (*forget_failed_stores)(void);
 };
 
