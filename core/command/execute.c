@@ -479,6 +479,7 @@ __attribute__((no_stack_protector)) static void run_checked(struct executor *x, 
         x->hooks.inspect(x->hooks.arg, call);
     } else {
         execute_call(x, call);
+        prepared->not_run |= call->postponed; /* EXEC calls hooks.propose itself. */
     }
 }
 
@@ -761,7 +762,6 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     else run_authorized(x, call, prepared);
     if (timed) {
         prepared->ns = clock_monotonic_ns() - start_ns + 1;
-        prepared->not_run |= call->postponed; /* EXEC can be held after it has begun. */
         all_timed->n++;
         all_timed->ns += prepared->ns;
         if (prepared->ns >= slow_ns && !prepared->not_run) filters_report_slow(call, prepared->ns);

@@ -75,7 +75,8 @@ def test_sharded(scene):
 @pytest.mark.needs_wal
 def test_a_cluster_client_does_not_overlook_a_group_without_a_leader(scene):
     """The slot map names a running node for such a group, so only an error shows the client that keys are missing."""
-    cluster = Cluster(scene, cluster__groups=4, cluster__replicas=1, cluster__wait="200ms").start_all()
+    cluster = Cluster(scene, cluster__groups=4, cluster__replicas=1, cluster__wait="200ms",
+                      cluster__exec_by_group="true").start_all()
     until(lambda: set(cluster.calm().status(0)["leaders"]) == set(map(cluster.name, range(3))), "all nodes to lead", 60)
     cluster.kill(2)
     for read in ([("DBSIZE",)], [("KEYS", "*")], [("SCAN", 0)], [("MULTI",), ("DBSIZE",), ("EXEC",)]):
@@ -83,6 +84,8 @@ def test_a_cluster_client_does_not_overlook_a_group_without_a_leader(scene):
               f"{read} to fail")
     counted = [("CONFIG", "RESETSTAT"), ("CLUSTER", "SLOTS"), *read, ("INFO", "commandstats")]
     assert b"cmdstat_exec:calls=1," in pipeline(cluster.nodes[0], counted)[-1]
+    pipeline(cluster.nodes[0], [("CLUSTER", "SLOTS"), ("MULTI",), ("DBSIZE",), ("GET", "a"), ("EXEC",)])
+    assert cluster.nodes[0].metrics()["loomcache_cluster_cross_slot_commands_total"] == 1
 
 
 @pytest.mark.slow

@@ -146,7 +146,10 @@ uint32_t reach_first_group(const struct submit_queue *queue, const struct transa
 
 static void note_span(struct replica *r, const struct call *exec, const struct span *span)
 {
-    if (!span->has_slots || (!span->has_keys && !span->is_atomic)) return;
+    struct transaction *t = exec->session->transaction;
+
+    if (!span->has_slots || (!span->has_keys && !span->is_atomic) || t->is_counted) return;
+    t->is_counted = true;
     store_note_cross_slot(r->store, span->db, exec->command->name, exec->now_ms);
     if (!span->is_atomic)
         __atomic_fetch_add(&store_cross_slot(r->store, span->db)->n_divisible, 1, __ATOMIC_RELAXED);
