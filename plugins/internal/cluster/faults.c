@@ -57,13 +57,13 @@ void faults_tick(struct server *server)
     const struct sources_api *sources = service_find(SERVICE_SOURCES);
     struct node_faults faults = {.is_unready = is_otherwise_unready(server),
                                  .lacks_users = acl_lacks_lease(server)};
+    bool is_retry = fitness_take_retry(server->cluster);
 
-    if (fitness_take_ended_probation(server->cluster) && sources != NULL)
-        sources->forget_failed_stores();
+    if (is_retry && sources != NULL) sources->forget_failed_stores();
     if (sources != NULL && LOAD_RELAXED(server->serving))
         sources->count_faults(fitness_is_impaired(server->cluster), &faults.n_leader_sources,
                               &faults.n_databases);
-    fitness_set_faults(server->cluster, faults);
+    fitness_set_faults(server->cluster, faults, is_retry);
     *next_ms = now_ms + COLLECT_EVERY_MS;
 }
 
@@ -85,7 +85,7 @@ void diagnose_impairment(struct diagnosis *d)
     if (fitness_of(d->server->cluster, t->nodes[0].id).n_leader_sources > 0)
         d->report(d, FINDING_BAD, NULL,
                   "source unusable: this node lacks a source or cannot write to its database%s. "
-                  "Check its section and its connection, and then run loomctl cluster rebalance",
-                  effect);
+                  "Check its section and its connection%s",
+                  effect, t->view.is_cache ? "" : ", and then run loomctl cluster rebalance");
     text_free(&names);
 }

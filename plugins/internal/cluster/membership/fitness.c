@@ -163,10 +163,11 @@ bool fitness_tick(struct cluster *c, uint64_t now_ms)
 
 /* ---- other threads --------------------------------------------------------------------------- */
 
-void fitness_set_faults(struct cluster *c, struct node_faults faults)
+void fitness_set_faults(struct cluster *c, struct node_faults faults, bool is_retry)
 {
     pthread_mutex_lock(&c->lock);
     c->fitness.faults = faults;
+    if (is_retry) c->fitness.probation_until_ms = 0;
     pthread_mutex_unlock(&c->lock);
 }
 
@@ -191,22 +192,9 @@ bool fitness_is_impaired(struct cluster *c)
     return is_impaired;
 }
 
-void fitness_end_probation(struct cluster *c)
-{
-    pthread_mutex_lock(&c->lock);
-    c->fitness.probation_until_ms = 0;
-    c->fitness.has_ended_probation = true;
-    /* The other plugins need a moment to withdraw their faults. */
-    memset(c->fitness.fitter_ms, 0, sizeof c->fitness.fitter_ms);
-    pthread_mutex_unlock(&c->lock);
-}
+void fitness_request_retry(struct cluster *c) { STORE_RELAXED(c->fitness.wants_retry, true); }
 
-bool fitness_take_ended_probation(struct cluster *c)
+bool fitness_take_retry(struct cluster *c)
 {
-    pthread_mutex_lock(&c->lock);
-    bool has_ended = c->fitness.has_ended_probation;
-
-    c->fitness.has_ended_probation = false;
-    pthread_mutex_unlock(&c->lock);
-    return has_ended;
+    return __atomic_exchange_n(&c->fitness.wants_retry, false, __ATOMIC_RELAXED);
 }

@@ -39,15 +39,15 @@ struct fitness_report {
     bool is_on_probation, is_withdrawn;
 };
 
-/* The cluster thread writes this struct while it holds cluster->lock. */
+/* The cluster thread and fitness_set_faults() write this struct while they hold cluster->lock. */
 struct fitness {
-    struct node_faults faults; /* Any thread may write this member, with that lock. */
+    struct node_faults faults;
     struct fitness_report own, peers[CLUSTER_NODES_MAX];
     /* These times rise while their condition holds, and fall more slowly otherwise. A link
      * that flaps thus counts as broken. */
     uint32_t fitter_ms[CLUSTER_NODES_MAX], outranked_ms;
-    bool is_impaired;         /* True if a voter's penalty is lower now, during a probation. */
-    bool has_ended_probation; /* Any thread may write this member too. */
+    bool is_impaired; /* True if a voter's penalty is lower now, during a probation. */
+    bool wants_retry; /* This member is a relaxed atomic, and needs no lock. */
     uint64_t ran_ms, probation_until_ms;
 };
 
@@ -67,16 +67,18 @@ void fitness_receive(struct cluster *c, const struct peer *peer, uint64_t encode
 bool fitness_has_lower_penalty(const struct cluster *c, const struct peer *peer);
 bool fitness_is_fitter(const struct cluster *c, const struct peer *peer);
 
-/* fitness_set_faults() replaces the faults that other plugins know of. [any-thread] */
-void fitness_set_faults(struct cluster *c, struct node_faults faults);
+/* fitness_set_faults() replaces the faults that other plugins know of. is_retry also ends the
+ * probation, which begins again at once if its cause is still there. [any-thread] */
+void fitness_set_faults(struct cluster *c, struct node_faults faults, bool is_retry);
 /* fitness_of() returns the last report of a node, which may be this one. [any-thread] */
 struct fitness_report fitness_of(struct cluster *c, uint64_t id);
 /* fitness_is_impaired() returns true if this node lastingly can do less than a voter.
  * [any-thread] */
 bool fitness_is_impaired(struct cluster *c);
-/* fitness_end_probation() is for an operator who knows that the fault has ended. [any-thread] */
-void fitness_end_probation(struct cluster *c);
-/* fitness_take_ended_probation() returns true once after each such call. [any-thread] */
-bool fitness_take_ended_probation(struct cluster *c);
+/* fitness_request_retry() is for an operator who knows that a fault has ended. The other plugins
+ * must withdraw their faults before the probation ends, so it only makes the next call of
+ * fitness_take_retry() return true. [any-thread] */
+void fitness_request_retry(struct cluster *c);
+bool fitness_take_retry(struct cluster *c);
 
 #endif

@@ -291,7 +291,7 @@ void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, 
     case RECONCILE_LEVELS: level_report_receive(c, peer, u, now_ms); return;
     case RECONCILE_DRAIN: set_drained(c, unpack_u8(u) != 0); return;
     case RECONCILE_REBALANCE:
-        fitness_end_probation(c);
+        fitness_request_retry(c);
         STORE_RELAXED(c->reconciler->rebalance, 1);
         return;
     case RECONCILE_LOG_ENDS: force_receive_log_ends(c, peer, u, now_ms); return;

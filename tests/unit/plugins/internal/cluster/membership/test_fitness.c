@@ -1,4 +1,5 @@
-/* This file tests when a node withdraws from the load balancers. The simulators test broken links. */
+/* This file tests when a node withdraws from the load balancers, and when its probation ends. The simulators test
+ * broken links. */
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/internal/cluster/cluster_client.h"
 
@@ -13,10 +14,12 @@ static const char *withdrawn_after(const char *faults, uint64_t ms)
 {
     static char marks[KIT_NODES + 1];
 
-    for (size_t i = 0; faults[i] != '\0'; i++)
-        fitness_set_faults(kit.nodes[i].cluster, (struct node_faults){.n_databases = faults[i] == 'd',
-                                                                      .lacks_users = faults[i] == 'u',
-                                                                      .is_unready = faults[i] == 'x'});
+    for (size_t i = 0; faults[i] != '\0'; i++) {
+        const struct node_faults own = {
+            .n_databases = faults[i] == 'd', .lacks_users = faults[i] == 'u', .is_unready = faults[i] == 'x'};
+
+        fitness_set_faults(kit.nodes[i].cluster, own, false);
+    }
     kit_run(&kit, ms);
     for (size_t i = 0; faults[i] != '\0'; i++) marks[i] = kit.nodes[i].cluster->fitness.own.is_withdrawn ? 'W' : '.';
     return marks;
@@ -63,5 +66,25 @@ Test(fitness, a_third_of_the_nodes_stays)
     kit_until(&kit, kit_settled, 30000);
     cr_assert_str_eq(withdrawn_after("dddd.", 12000), ".....");
     cr_assert_str_eq(withdrawn_after("ddd..", 12000), "WWW..");
+    kit_close(&kit);
+}
+
+Test(fitness, a_retry_ends_a_probation_only_if_its_cause_has_ended)
+{
+    const struct node_faults fault = {.n_leader_sources = 1};
+
+    open_three(&kit);
+    struct cluster *c = kit.nodes[0].cluster;
+
+    fitness_set_faults(c, fault, false);
+    kit_run(&kit, FITNESS_YIELD_MS + 1000);
+    fitness_set_faults(c, fault, true);
+    for (int i = 0; i < 20; i++, kit_run(&kit, 100)) cr_assert(fitness_is_impaired(c));
+    fitness_set_faults(c, (struct node_faults){0}, false);
+    kit_run(&kit, 1000);
+    cr_assert(c->fitness.own.is_on_probation);
+    fitness_set_faults(c, (struct node_faults){0}, true);
+    kit_run(&kit, 1000);
+    cr_assert_not(c->fitness.own.is_on_probation);
     kit_close(&kit);
 }
