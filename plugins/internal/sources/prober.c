@@ -7,8 +7,6 @@
 #define UNREACHABLE_MS 2500u
 /* This row takes turns with the only row that a node knows, which may be one that always fails. */
 #define SPARE_ID "0"
-#define UNWRITABLE_MIN_MS 60000u
-#define UNWRITABLE_MAX_MS (30 * 60000u)
 
 static bool is_unreachable(const struct source *source, uint64_t now_ms)
 {
@@ -32,32 +30,6 @@ static void remember_row(struct source *source, const struct loom_source_row *ro
     memcpy(rows->id, row->id, row->id_bytes);
 }
 
-/* note_failed_store() detects a database that only answers loads, such as a standby. A series of
- * failures begins only with a new write, because a row that always fails is retried forever and
- * follows the leader. The caller holds sources.lock. */
-static void note_failed_store(const struct worker_thread *worker, const struct work_item *item,
-                              uint64_t now_ms)
-{
-    struct failed_stores *failed = &worker->source->probe.stores;
-    uint64_t row_hash = sources_hash(slice_of(item->row.id, item->row.id_bytes));
-
-    if (failed->since_ms == 0 || now_ms >= failed->last_ms + UNWRITABLE_MIN_MS) {
-        if (!item->is_first_attempt) return;
-        failed->since_ms = now_ms;
-        failed->first_row_hash = row_hash;
-        failed->has_several_rows = false;
-    }
-    failed->last_ms = now_ms;
-    failed->has_several_rows |= worker->batch.n_rows > 1 || row_hash != failed->first_row_hash;
-    if (!failed->has_several_rows || now_ms < failed->since_ms + UNREACHABLE_MS ||
-        now_ms < failed->until_ms)
-        return;
-    /* No probe can show that this fault has ended, so the node tries again after a pause. */
-    failed->pause_ms = failed->pause_ms == 0 ? UNWRITABLE_MIN_MS : 2 * failed->pause_ms;
-    if (failed->pause_ms > UNWRITABLE_MAX_MS) failed->pause_ms = UNWRITABLE_MAX_MS;
-    failed->until_ms = now_ms + failed->pause_ms;
-}
-
 void prober_record(struct worker_thread *worker, const struct work_item *item)
 {
     struct source *source = worker->source;
@@ -72,7 +44,13 @@ void prober_record(struct worker_thread *worker, const struct work_item *item)
     /* An outage that has ended explains the stores that failed during it. */
     if (has_answer && (worker->is_storing || is_unreachable(source, now_ms)))
         source->probe.stores = (struct failed_stores){0};
-    else if (worker->is_storing) note_failed_store(worker, item, now_ms);
+    else if (worker->is_storing)
+        failed_stores_add(&source->probe.stores,
+                          (struct failed_store){
+                              .row_hash = sources_hash(slice_of(item->row.id, item->row.id_bytes)),
+                              .is_first_attempt = item->is_first_attempt,
+                              .is_in_batch = worker->batch.n_rows > 1},
+                          now_ms);
     source->probe.fails_loads |= worker->step == loader_step;
     if (has_answer) {
         source->probe.fails_loads = false;
@@ -126,12 +104,9 @@ void prober_count_faults(bool is_impaired, uint8_t *ret_n_leader_sources, uint8_
     uint64_t now_ms = clock_boot_ms();
 
     SOURCES_EACH (source) {
-        struct failed_stores *failed = &source->probe.stores;
-        bool is_down = is_unreachable(source, now_ms), is_unwritable = now_ms < failed->until_ms;
+        bool is_down = is_unreachable(source, now_ms);
+        bool is_unwritable = failed_stores_tick(&source->probe.stores, is_impaired, now_ms);
 
-        /* The pause passes only while another voter does better. Otherwise the leadership would
-         * circle for as long as the database is read-only for all. */
-        if (is_unwritable && !is_impaired) failed->until_ms = now_ms + failed->pause_ms;
         /* The leader stores a row, but the client's own node loads it. */
         n_leader_sources += source_writes(source) && (is_down || is_unwritable);
         n_databases += is_down && source->probe.fails_loads;

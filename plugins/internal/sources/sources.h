@@ -8,6 +8,7 @@
 #include "core/server/module.h"
 #include "plugins/internal/common/plugin_sections.h"
 #include "plugins/internal/doctor/api.h"
+#include "plugins/internal/sources/failed_stores.h"
 #include "plugins/internal/sources/pattern.h"
 
 #define SOURCES_MAX 16u
@@ -131,11 +132,7 @@ struct source {
             uint32_t bytes;
             char id[SOURCE_KEY_MAX];
         } rows[2];
-        struct failed_stores { /* The calls that have failed since a row was last stored. */
-            uint64_t since_ms, last_ms, first_row_hash;
-            bool has_several_rows;
-            uint64_t pause_ms, until_ms; /* The node reports a fault until then. */
-        } stores;
+        struct failed_stores stores;
         struct idle_workers idle;
     } probe;
     /* The keys that this node's file would write, while the cluster's settings do not. */
