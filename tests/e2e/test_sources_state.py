@@ -224,17 +224,26 @@ def test_an_old_copy_of_the_directory_replaces_no_row(scene, write):
     assert service.rows == dict.fromkeys(names, "501")
 
 
+def await_verified_rows(cluster):
+    """A node that leads before it has asked the previous leader must drop the rows."""
+    until(lambda: total(cluster.nodes, "source_t_rows_unverified") == 0, "all nodes to know that the rows are current")
+
+
 @pytest.mark.slow
 @pytest.mark.elections("1s")
 def test_only_a_restart_of_all_members_drops_the_rows(scene):
     service = RowService(scene, a="1")
     cluster = Cluster(scene, persistence__sync="never", **service.section(write="through", ttl="1h")).start_all()
     assert ask(cluster.nodes[0], "GET", "t:a") == b"1"
+    settle(*cluster.nodes)  # The reply precedes the caching of the row.
     for i in range(3):
+        await_verified_rows(cluster)
         cluster.stop(i)
         cluster.start(i)
         assert ask(cluster.ready().nodes[i], "GET", "t:a") == b"1"
+        await_verified_rows(cluster)
         lead(cluster, i)
+    assert ask(cluster.nodes[2], "GET", "t:a") == b"1"
     assert len(service.requests) == 1
     cluster.stop_all()
     service.rows["a"] = "41"

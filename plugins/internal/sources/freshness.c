@@ -56,6 +56,16 @@ static void end_freshness(struct freshness *f, uint64_t now_ms)
     if (f->fresh_until_ms > now_ms) set_fresh_until(f, now_ms);
 }
 
+bool freshness_has_unverified(const struct source *source)
+{
+    const struct store *store = sources.server->store;
+
+    for (uint32_t i = 0; source_is_on(source) && i < store_n_partitions(store); i++)
+        if (freshness_overdue_ms(source, store_partition(store, i)) == FRESHNESS_UNVERIFIED)
+            return true;
+    return false;
+}
+
 /* The times are rounded up, so that a sweep in the same millisecond does not count as later. */
 void freshness_reset(struct source *source)
 {

@@ -30,6 +30,10 @@ static inline uint64_t freshness_overdue_ms(const struct source *source, const s
     return until_ms == 0 ? FRESHNESS_UNVERIFIED : now_ms < until_ms ? 0 : now_ms - until_ms + 1;
 }
 
+/* freshness_has_unverified() returns true if the source is on, and the rows of any partition are
+ * unverified. */
+bool freshness_has_unverified(const struct source *source);
+
 /* partition_is_led() returns true if this node executes the partition's writes. */
 bool partition_is_led(const struct partition *p);
 

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "plugins/internal/sources/backlog.h"
+#include "plugins/internal/sources/freshness.h"
 #include "plugins/internal/sources/reserve.h"
 
 #define BACKLOG_OLD_MS 10000u
@@ -62,6 +63,7 @@ static void report_source(struct statistics_reader *f, const struct source *sour
     bool is_listening = source->settings.listens && source->listener.is_subscribed;
     uint64_t n_loads = source->loads.n, n_writes = source->backlog.by_name.n;
     uint64_t age_ms = backlog_age_ms(source);
+    bool is_unverified = !f->describing && freshness_has_unverified(source);
 
     pthread_mutex_unlock(&sources.lock);
     report_counters(f, source);
@@ -71,6 +73,9 @@ static void report_source(struct statistics_reader *f, const struct source *sour
            GAUGE("loomcache_source_breaker_open", "1 while the database does not answer loads."));
     REPORT("listening", is_listening,
            GAUGE("loomcache_source_listening", "1 while this node receives the changes of rows."));
+    REPORT("rows_unverified", is_unverified,
+           GAUGE("loomcache_source_rows_unverified",
+                 "1 while this node would drop cached rows if it became their leader."));
     REPORT("backlog_keys", n_writes,
            GAUGE("loomcache_source_backlog_keys",
                  "Keys on this node whose latest write has not reached the source."));
