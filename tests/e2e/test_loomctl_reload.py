@@ -107,6 +107,9 @@ def test_a_cluster_wide_edit_of_one_file_is_not_reported_as_applied(scene):
     found, messages = results(cluster.nodes[0], "reload", code=1)
     assert found == ["applied", "waiting", "applied"] and POLICY in messages[1]
     assert values(cluster, POLICY) == {"lru"}
+    files.path(1).write_text(policy("seive"))
+    found, messages = results(cluster.nodes[0], "reload", code=1)
+    assert found[1] == "refused" and "node-2.ini:2: [eviction] policy = seive: cannot find" in messages[1]
 
 
 @pytest.mark.needs_wal

@@ -219,7 +219,8 @@ int apply_reload(struct link *link, const struct ctl_args *args, struct error *e
     struct confirmation confirmation = {0};
     redisReply *reply = NULL;
 
-    text_add(&confirmation.effects, "Every member will read its configuration again.\n");
+    text_add(&confirmation.effects,
+             "Every member will read its configuration again, and may then refuse it.\n");
     size_t harmless_bytes = confirmation.effects.used;
 
     if (args->dry_run || !args->yes)

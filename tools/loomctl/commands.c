@@ -142,6 +142,7 @@ const struct ctl_command ctl_commands[] = {
      .examples = {"loomctl config reset eviction.policy", "loomctl config reset --dry-run"}},
     {COMMAND("config rewrite", "", 0, 0, run_simple,
              "write the current settings to the node's file"),
+     .details = "A member of a cluster omits the cluster-wide settings.",
      SENDS("CONFIG", "REWRITE", "OK"), .examples = {"loomctl config rewrite"}},
     {COMMAND("reload", "", 0, 0, apply_reload, "make every member read its configuration again"),
      .details = "Each member acts as on SIGHUP. The exit code is 1 unless the result of each is "

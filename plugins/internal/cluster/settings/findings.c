@@ -65,13 +65,12 @@ static void settings_check_files(struct diagnosis *d)
         setting_list_edit(&edited, text_bytes(&s->protocol.files), UINT64_MAX);
     SETTINGS_EACH (own, text_bytes(&edited))
         if (own.version == UINT64_MAX && n++ < SHOWN_MAX)
-            d->report(
-                d, FINDING_WARN, NULL,
-                "edit waits: this node has read %s = %.80s, but the last edit of all files had "
-                "%.80s. An edit takes effect when all voting members have read the same "
-                "values%s%s",
-                own.name, own.value, setting_find(list, own.name).file_value,
-                *obstacle != '\0' ? ", but " : "", obstacle);
+            d->report(d, FINDING_WARN, NULL,
+                      "edit waits: this node has read %s = %.80s, but the last agreed edit had "
+                      "%.80s. An edit takes effect when all voting members have read the same "
+                      "values%s%s",
+                      own.name, own.value, setting_find(list, own.name).file_value,
+                      *obstacle != '\0' ? ", but " : "", obstacle);
     pthread_mutex_unlock(&s->protocol.lock);
     text_free(&edited);
 }
