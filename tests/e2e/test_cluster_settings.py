@@ -277,16 +277,16 @@ def test_the_files_change_the_number_of_replicas(scene):
     assert "need as many voting nodes" in ask(cluster.nodes[0], "CONFIG", "SET", "cluster.replicas", 5)
 
 
-def test_only_the_start_of_replication_does_not_wait_for_the_last_member(scene):
+def test_only_an_edit_that_starts_replication_does_not_wait_for_the_last_member(scene):
     cluster = sharded(scene)
     files = Files(cluster, *["[cluster]\nreplicas = 1\n" + policy("none")] * 3).start_all()
     for i in (1, 2):
         files.reload(i, policy("lru"))
+    until(lambda: "but node-1 has read other values" in doctor(cluster.nodes[1]), "the edit to wait")
+    assert values(cluster, "cluster.replicas") == {"1"}
+    for i in (1, 2):
+        files.reload(i, policy("none"))
     await_value(cluster, "cluster.replicas", "3")
-    until(lambda: "but node-1 has read other values" in doctor(cluster.nodes[1]), "the rest of the edit to wait")
-    assert values(cluster, POLICY) == {"none"}
-    files.reload(0, policy("lru"))
-    await_value(cluster, POLICY, "lru")
 
 
 @pytest.mark.slow

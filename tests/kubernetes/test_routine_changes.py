@@ -60,8 +60,7 @@ def test_one_node_becomes_three(scene):
     writer = scene.writer()
     with writer.during():
         release.kubectl("create", "quota", "claims", "--hard=persistentvolumeclaims=1")
-        release.helm("upgrade", release.name, CHART, "--set", "replicaCount=3,cluster.replicas=3",
-                     "--set", "configuration.eviction.policy=sieve")
+        release.helm("upgrade", release.name, CHART, "--set", "replicaCount=3,cluster.replicas=3")
         assert "knows 1 members, but replicaCount is 3" in release.refuse("test", release.name, "--logs")
         release.kubectl("delete", "quota", "claims")
         release.kubectl("annotate", "statefulset", release.name, "retry=now")  # The controller has backed off.

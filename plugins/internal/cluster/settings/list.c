@@ -61,7 +61,8 @@ void setting_put(struct text *list, const struct setting *setting)
     *list = next;
 }
 
-void setting_put_file_value(struct text *list, struct setting entry, uint64_t version)
+/* put_file_value() puts the entry without its override. */
+static void put_file_value(struct text *list, struct setting entry, uint64_t version)
 {
     entry.value = entry.file_value;
     entry.author = "";
@@ -78,13 +79,12 @@ void setting_list_edit(struct text *list, struct loom_slice files, uint64_t vers
     SETTINGS_EACH (old, text_bytes(list)) {
         const struct setting file = setting_find(files, old.name);
 
-        if (strcmp(file.file_value, old.file_value) != 0)
-            setting_put_file_value(&next, file, version);
+        if (strcmp(file.file_value, old.file_value) != 0) put_file_value(&next, file, version);
         else if (strcmp(old.value, SETTING_DEFAULT) != 0) setting_put(&next, &old);
     }
     SETTINGS_EACH (file, files)
         if (setting_find(text_bytes(&next), file.name).version == 0)
-            setting_put_file_value(&next, file, version);
+            put_file_value(&next, file, version);
     text_free(list);
     *list = next;
 }
@@ -104,19 +104,24 @@ bool setting_list_override(struct text *list, struct loom_slice changes, uint64_
         change.version = version;
         change.flags =
             (change.flags & SETTING_NEVER_EVICTS) | (old.flags & SETTING_FILE_NEVER_EVICTS);
-        if (is_reset) setting_put_file_value(list, change, version);
+        if (is_reset) put_file_value(list, change, version);
         else setting_put(list, &change);
     }
     return has_changed;
 }
 
-uint64_t setting_list_files_digest(struct loom_slice list)
+uint64_t setting_list_files_digest_without(struct loom_slice list, const char *name)
 {
     uint64_t sum = 1; /* The digest 0 stands for a node that has not answered. */
 
     SETTINGS_EACH (setting, list)
-        if (strcmp(setting.file_value, SETTING_DEFAULT) != 0)
+        if (strcmp(setting.file_value, SETTING_DEFAULT) != 0 && strcmp(setting.name, name) != 0)
             sum += hash_key(setting.file_value, strlen(setting.file_value), 0,
                             hash_key(setting.name, strlen(setting.name), 0, 0));
     return sum;
+}
+
+uint64_t setting_list_files_digest(struct loom_slice list)
+{
+    return setting_list_files_digest_without(list, "");
 }

@@ -42,8 +42,6 @@ struct setting setting_find(struct loom_slice list, const char *name);
 /* setting_put() adds or replaces an entry, which may be borrowed from the same list. It sets
  * list->failed if memory runs out. */
 void setting_put(struct text *list, const struct setting *setting);
-/* setting_put_file_value() puts the entry without its override, as a change of that version. */
-void setting_put_file_value(struct text *list, struct setting entry, uint64_t version);
 
 /* setting_list_edit() gives *list the values of `files`, in which each `value` is also the
  * `file_value`. That ends the override of each setting whose file value changes. */
@@ -53,5 +51,7 @@ void setting_list_edit(struct text *list, struct loom_slice files, uint64_t vers
 bool setting_list_override(struct text *list, struct loom_slice changes, uint64_t version);
 /* setting_list_files_digest() hashes the stated file values, regardless of their order. */
 uint64_t setting_list_files_digest(struct loom_slice list);
+/* setting_list_files_digest_without() does the same, but skips the setting with that name. */
+uint64_t setting_list_files_digest_without(struct loom_slice list, const char *name);
 
 #endif

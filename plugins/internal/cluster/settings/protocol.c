@@ -169,7 +169,9 @@ bool settings_starts_replication(const struct settings_protocol *p, struct loom_
 
     SETTINGS_MEMBERS_EACH (member, p) n_voters += member->is_voter;
     return present.replicas == 1 && replicas > 1 && replicas <= n_voters &&
-           strcmp(setting_find(present.list, REPLICAS).file_value, "1") == 0;
+           strcmp(setting_find(present.list, REPLICAS).file_value, "1") == 0 &&
+           setting_list_files_digest_without(list, REPLICAS) ==
+               setting_list_files_digest_without(present.list, REPLICAS);
 }
 
 /* edit_is_agreed() returns true if all voting members have read this node's edit, or all but one
@@ -211,20 +213,18 @@ static bool edit_is_agreed(struct settings_protocol *p, uint32_t *ret_rank)
 static int build_record(struct settings_protocol *p, struct error *error)
 {
     const struct settings_fields present = settings_fields_of(&p->record);
-    const struct loom_slice files = text_bytes(&p->files);
     struct text list = {0};
     bool has_changed = true;
-    uint64_t id = 0, version = present.version + 1;
+    uint64_t id = 0;
     char head[25];
 
     text_add_bytes(&list, present.list.data, present.list.len);
-    if (!p->is_edit) has_changed = setting_list_override(&list, p->command.changes, version);
-    else if (!settings_starts_replication(p, files)) setting_list_edit(&list, files, version);
-    else setting_put_file_value(&list, setting_find(files, REPLICAS), version);
+    if (p->is_edit) setting_list_edit(&list, text_bytes(&p->files), present.version + 1);
+    else has_changed = setting_list_override(&list, p->command.changes, present.version + 1);
     uint64_t replicas = replicas_in(p, setting_find(text_bytes(&list), REPLICAS).value);
 
     while (id == 0) random_entropy(&id, sizeof id);
-    le_put(le_put(le_put(le_put(head, version, 8), id, 8), present.id, 8), replicas, 1);
+    le_put(le_put(le_put(le_put(head, present.version + 1, 8), id, 8), present.id, 8), replicas, 1);
     text_free(&p->next);
     text_add_bytes(&p->next, head, sizeof head);
     text_add_bytes(&p->next, text_bytes(&list).data, list.used);

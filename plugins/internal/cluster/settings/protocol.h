@@ -116,8 +116,9 @@ static inline struct settings_fields settings_fields_of(const struct text *recor
 }
 
 /* settings_starts_replication() returns true if the file values in the list raise cluster.replicas
- * from 1. That part of an edit gets a record of its own, which needs only the files of all voting
- * members but one, because the restart of that member would be an outage. */
+ * from 1 and change nothing else. Such an edit needs only the files of all voting members but one,
+ * because the restart of that member would be an outage. A larger edit is not divided, because its
+ * other part may make room for the new replicas. */
 bool settings_starts_replication(const struct settings_protocol *p, struct loom_slice list);
 
 /* ---- messages.c ------------------------------------------------------------------------------ */
