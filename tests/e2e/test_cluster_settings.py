@@ -289,6 +289,18 @@ def test_only_an_edit_that_starts_replication_does_not_wait_for_the_last_member(
     await_value(cluster, "cluster.replicas", "3")
 
 
+def test_a_withdrawn_edit_does_not_help_to_start_replication(scene):
+    cluster = sharded(scene)
+    files = Files(cluster, *["[cluster]\nreplicas = 1\n"] * 3).start_all()
+    files.reload(1, "[cluster]\nreplicas = 3\n")
+    assert ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "sieve") == "OK"  # The first node learns of the edit.
+    files.reload(1, "[cluster]\nreplicas = 1\n")
+    files.reload(0, "[cluster]\nreplicas = 3\n")
+    until(lambda: "has read other values" in doctor(cluster.nodes[0]), "the edit to wait")
+    assert ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "lru") == "OK"  # It would follow an agreed edit.
+    assert values(cluster, "cluster.replicas") == {"1"}
+
+
 @pytest.mark.slow
 @pytest.mark.elections("1s")
 def test_a_recovery_without_the_file_members_keeps_the_overrides(scene):

@@ -173,28 +173,13 @@ int settings_receive(void *protocol, struct loom_slice payload)
     return kind == MESSAGE_PROPOSAL ? receive_proposal(p->cluster, unpack_rest(&u)) : 0;
 }
 
-/* The sender has compared the files by an earlier answer, which may be out of date. */
-static bool lacks_edit(const struct settings_protocol *p, struct loom_slice record)
-{
-    uint64_t digest = setting_list_files_digest(settings_record_parse(record).list);
-    bool is_voter = false;
-
-    for (uint32_t i = 0; i < p->n_members; i++)
-        is_voter |= p->members[i].id == cluster_self(p->cluster) && p->members[i].is_voter;
-    if (settings_starts_replication(p, settings_record_parse(record).list)) return false;
-    return is_voter && digest != p->files_digest &&
-           digest != setting_list_files_digest(settings_fields_of(&p->record).list);
-}
-
 static void answer_question(struct settings_protocol *p, uint64_t sender,
                             const struct text *question)
 {
     const struct loom_slice record = record_in(text_bytes(question));
     struct error why = {0};
-    int rc = lacks_edit(p, record)
-                 ? error_set(&why, LOOM_E_CONFIG, "it has read other values")
-                 : p->hooks.validate(p->hooks.arg, record,
-                                     sender != cluster_self(p->cluster) ? question->at : "", &why);
+    int rc = p->hooks.validate(p->hooks.arg, record,
+                               sender != cluster_self(p->cluster) ? question->at : "", &why);
     struct settings_peer *peer = lock_peer(p, sender);
 
     if (rc == 0) p->doubted_id = settings_record_parse(record).previous_id;

@@ -162,26 +162,31 @@ static uint64_t replicas_in(const struct settings_protocol *p, const char *value
     return replicas != 0 ? replicas : p->hooks.default_replicas;
 }
 
-bool settings_starts_replication(const struct settings_protocol *p, struct loom_slice list)
+/* starts_replication() returns true if this node's edit raises cluster.replicas from 1 and changes
+ * nothing else. Such an edit needs only the files of all voting members but one, because the restart
+ * of that member would be an outage. A larger edit is not divided, because its other part may make
+ * room for the new replicas. */
+static bool starts_replication(const struct settings_protocol *p)
 {
     const struct settings_fields present = settings_fields_of(&p->record);
-    uint64_t replicas = replicas_in(p, setting_find(list, REPLICAS).file_value), n_voters = 0;
+    const struct loom_slice files = text_bytes(&p->files);
+    uint64_t replicas = replicas_in(p, setting_find(files, REPLICAS).file_value), n_voters = 0;
 
     SETTINGS_MEMBERS_EACH (member, p) n_voters += member->is_voter;
     return present.replicas == 1 && replicas > 1 && replicas <= n_voters &&
            strcmp(setting_find(present.list, REPLICAS).file_value, "1") == 0 &&
-           setting_list_files_digest_without(list, REPLICAS) ==
+           setting_list_files_digest_without(files, REPLICAS) ==
                setting_list_files_digest_without(present.list, REPLICAS);
 }
 
 /* edit_is_agreed() returns true if all voting members have read this node's edit, or all but one
- * for settings_starts_replication(). *ret_rank is the number of voters before this node. */
+ * for starts_replication(). *ret_rank is the number of voters before this node. */
 static bool edit_is_agreed(struct settings_protocol *p, uint32_t *ret_rank)
 {
     const struct settings_member *other = NULL;
     char obstacle[SETTINGS_REASON_BYTES] = "";
     bool is_edited = has_edit(p);
-    bool may_skip_one = settings_starts_replication(p, text_bytes(&p->files));
+    bool may_skip_one = starts_replication(p);
     uint32_t n_voters = 0;
 
     *ret_rank = MEMBERS_MAX;
@@ -298,8 +303,12 @@ static int step_validate(struct settings_protocol *p, struct error *error)
     if (awaited != NULL && !must_restart && !is_forced)
         return error_set(error, LOOM_E_TIMEOUT, "%s is connected, but has not answered in %u s",
                          awaited->name, SETTINGS_STEP_MS / 1000);
-    /* The answers may have revealed an earlier edit, which must not undo the command. */
-    must_restart |= !p->is_edit && edit_is_agreed(p, &rank) && !p->is_edit_refused;
+    /* The answers carry the present digests. They may have shown that an edit was withdrawn, or
+     * have revealed an earlier edit, which must not undo the command. */
+    bool is_agreed = edit_is_agreed(p, &rank);
+
+    if (!p->is_edit) must_restart |= is_agreed && !p->is_edit_refused;
+    else must_restart |= !is_agreed || setting_list_files_digest(next.list) != p->files_digest;
     enter_step(p, must_restart || p->n_members == 0 ? CHANGE_NONE : CHANGE_PROPOSING);
     return LOOM_E_BUSY;
 }

@@ -115,12 +115,6 @@ static inline struct settings_fields settings_fields_of(const struct text *recor
     return settings_record_parse(text_bytes(record));
 }
 
-/* settings_starts_replication() returns true if the file values in the list raise cluster.replicas
- * from 1 and change nothing else. Such an edit needs only the files of all voting members but one,
- * because the restart of that member would be an outage. A larger edit is not divided, because its
- * other part may make room for the new replicas. */
-bool settings_starts_replication(const struct settings_protocol *p, struct loom_slice list);
-
 /* ---- messages.c ------------------------------------------------------------------------------ */
 
 /* settings_receive() handles a message. [any-thread] */
