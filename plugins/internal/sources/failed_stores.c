@@ -18,14 +18,16 @@ void failed_stores_add(struct failed_stores *failed, struct failed_store store, 
     failed->pause_ms = failed->pause_ms == 0 ? FAILED_STORES_PAUSE_MIN_MS : 2 * failed->pause_ms;
     if (failed->pause_ms > FAILED_STORES_PAUSE_MAX_MS)
         failed->pause_ms = FAILED_STORES_PAUSE_MAX_MS;
+    failed->from_ms = now_ms;
     failed->until_ms = now_ms + failed->pause_ms;
 }
 
 bool failed_stores_tick(struct failed_stores *failed, bool is_impaired, uint64_t now_ms)
 {
     if (now_ms >= failed->until_ms) return false;
-    /* The pause passes only while another voter does better. Otherwise the leadership would circle
-     * for as long as the database is read-only for all. */
-    if (!is_impaired) failed->until_ms = now_ms + failed->pause_ms;
+    /* The delay keeps the leadership from circling while the database is read-only for all. It has
+     * a limit, because the fault may have ended everywhere but at the last leader. */
+    if (!is_impaired && now_ms <= failed->from_ms + FAILED_STORES_DELAY_MAX_MS)
+        failed->until_ms = now_ms + failed->pause_ms;
     return true;
 }

@@ -14,11 +14,14 @@
 #define FAILED_STORES_FAULT_MS 2500u /* Stores of several rows must fail for this long. */
 #define FAILED_STORES_PAUSE_MIN_MS 60000u
 #define FAILED_STORES_PAUSE_MAX_MS (30 * 60000u)
+/* A pause begins when another voter does better, or else after this time. */
+#define FAILED_STORES_DELAY_MAX_MS (5 * 60000u)
 
 struct failed_stores {
     uint64_t since_ms, last_ms, first_row_hash; /* The present series of failures. */
     bool has_several_rows;
-    uint64_t pause_ms, until_ms; /* The node reports a fault until then. */
+    uint64_t from_ms, until_ms; /* The node reports a fault between these times. */
+    uint64_t pause_ms;
 };
 
 struct failed_store {

@@ -18,12 +18,12 @@ static bool fail_for(uint32_t seconds, uint32_t n_rows, bool is_first_attempt)
     return false;
 }
 
-/* pass_pause() returns the time until the fault ends, while another voter does better. */
-static uint64_t pass_pause(void)
+/* pass_pause() returns the time until the fault ends, but at most an hour. */
+static uint64_t pass_pause(bool is_impaired)
 {
     uint64_t start_ms = now_ms;
 
-    while (failed_stores_tick(&failed, true, now_ms)) now_ms += 1000;
+    while (failed_stores_tick(&failed, is_impaired, now_ms) && now_ms < start_ms + 60 * MINUTE_MS) now_ms += 1000;
     return now_ms - start_ms;
 }
 
@@ -33,15 +33,21 @@ Test(failed_stores, the_pause_doubles_up_to_30_minutes)
 
     for (size_t i = 0; i < sizeof minutes / sizeof *minutes; i++) {
         cr_assert(fail_for(4, 2, true));
-        cr_expect_eq(pass_pause(), minutes[i] * MINUTE_MS, "pause %zu", i);
+        cr_expect_eq(pass_pause(true), minutes[i] * MINUTE_MS, "pause %zu", i);
     }
 }
 
-Test(failed_stores, the_pause_stands_still_while_no_voter_does_better)
+Test(failed_stores, the_pause_begins_when_a_voter_does_better)
 {
     cr_assert(fail_for(4, 2, true));
-    for (int i = 0; i < 3600; i++) cr_assert(failed_stores_tick(&failed, false, now_ms += 1000));
-    cr_expect_eq(pass_pause(), MINUTE_MS);
+    for (int i = 0; i < 200; i++) cr_assert(failed_stores_tick(&failed, false, now_ms += 1000));
+    cr_expect_eq(pass_pause(true), MINUTE_MS);
+}
+
+Test(failed_stores, the_pause_begins_after_5_minutes_if_all_voters_have_failed)
+{
+    cr_assert(fail_for(4, 2, true));
+    cr_expect_eq(pass_pause(false), 6 * MINUTE_MS);
 }
 
 Test(failed_stores, one_row_is_no_fault) { cr_expect_not(fail_for(600, 1, true)); }
