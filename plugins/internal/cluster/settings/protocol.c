@@ -163,9 +163,9 @@ static uint64_t replicas_in(const struct settings_protocol *p, const char *value
 }
 
 /* starts_replication() returns true if this node's edit raises cluster.replicas from 1 and changes
- * nothing else. Such an edit needs only the files of all voting members but one, because the restart
- * of that member would be an outage. A larger edit is not divided, because its other part may make
- * room for the new replicas. */
+ * nothing else. Such an edit needs only the files of all voting members but one, because the
+ * restart of that member would be an outage. A larger edit is not divided, because its other part
+ * may raise a limit for the new replicas. */
 static bool starts_replication(const struct settings_protocol *p)
 {
     const struct settings_fields present = settings_fields_of(&p->record);
