@@ -93,6 +93,7 @@ static int reload_check_agreed(const struct reload *r, struct error *error)
 
     for (const struct config_change *change = r->changes; change < r->changes + r->n; change++) {
         const struct config_key *key = change->key;
+        const struct ini_entry *at = ini_find(&r->sources, key->def.section, key->def.option.key);
         const char *text = change->text;
 
         if (!config_needs_agreement(r->config, key) && is_lower_limit(r->config, *change))
@@ -100,10 +101,10 @@ static int reload_check_agreed(const struct reload *r, struct error *error)
         if (!config_needs_agreement(r->config, key) || !key->def.can_evict) continue;
         if (strcmp(text, key->text) != 0 && (key->is_pending || strcmp(text, key->loaded) != 0))
             agreed = key;
-        if (key->def.option.type == LOOM_OPT_STR && *text != '\0' &&
+        if (at != NULL && key->def.option.type == LOOM_OPT_STR && *text != '\0' &&
             config_load_plugin(r->config, PLUGIN_EVICTION, config_policy_plugin(text),
                                &(const struct plugin *){0}, error))
-            return config_locate_error(r->config, key->name, LOOM_E_CONFIG, error);
+            return option_wrap(error, at->location, key->def.section, key->def.option.key, text);
     }
     if (lower == NULL || agreed == NULL) return 0;
     return error_set(error, LOOM_E_CONFIG,

@@ -50,7 +50,7 @@ int config_locate_error(const struct config *config, const char *name, int rc, s
 
     if (!config->state->is_loaded) return config_wrap_error(config, name, rc, error);
     const struct ini_entry *entry = sources != NULL ? ini_find(sources, section, own) : NULL;
-    const char *shown = key->def.secret ? "***" : MASKED(entry != NULL ? entry->value : key->text);
+    const char *shown = key->def.secret ? "***" : MASKED(key->text);
 
     if (rc != 0 && entry != NULL) option_wrap(error, entry->location, section, own, shown);
     else if (rc != 0) error_wrap(error, "[%s] %s = %s", section, own, shown);

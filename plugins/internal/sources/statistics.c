@@ -75,7 +75,7 @@ static void report_source(struct statistics_reader *f, const struct source *sour
            GAUGE("loomcache_source_listening", "1 while this node receives the changes of rows."));
     REPORT("rows_unverified", is_unverified,
            GAUGE("loomcache_source_rows_unverified",
-                 "1 while this node would drop cached rows if it became their leader."));
+                 "1 after a start or a change of the source, until the cached rows are verified."));
     REPORT("backlog_keys", n_writes,
            GAUGE("loomcache_source_backlog_keys",
                  "Keys on this node whose latest write has not reached the source."));

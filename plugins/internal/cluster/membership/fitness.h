@@ -68,7 +68,7 @@ bool fitness_has_lower_penalty(const struct cluster *c, const struct peer *peer)
 bool fitness_is_fitter(const struct cluster *c, const struct peer *peer);
 
 /* fitness_set_faults() replaces the faults that other plugins know of. is_retry also ends the
- * probation, which begins again at once if its cause is still there. [any-thread] */
+ * probation, which begins again at once if a voter is still fitter. [any-thread] */
 void fitness_set_faults(struct cluster *c, struct node_faults faults, bool is_retry);
 /* fitness_of() returns the last report of a node, which may be this one. [any-thread] */
 struct fitness_report fitness_of(struct cluster *c, uint64_t id);

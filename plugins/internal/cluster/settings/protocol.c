@@ -272,7 +272,8 @@ static int step_prepare(struct settings_protocol *p, struct error *error)
             !node_is_present(p->cluster, member->id))
             rc = error_set(
                 error, LOOM_E_STATE,
-                "%s is unreachable. Start or remove it, or give loomctl the option --force",
+                "%s is unreachable. Start or remove it, or use --force with loomctl config set "
+                "or reset",
                 member->name);
     if (rc != 0) return p->is_edit || clock_boot_ms() >= p->command.until_ms ? rc : LOOM_E_BUSY;
     if (!p->is_edit && ++p->n_attempts > ATTEMPTS_MAX)
