@@ -165,7 +165,7 @@ class Writer(threading.Thread):
 
     def advance(self):
         enough = len(self.acknowledged) + 100
-        until(lambda: len(self.acknowledged) >= enough, "writes to be acknowledged", 120)
+        until(lambda: len(self.acknowledged) >= enough, lambda: f"writes, with errors {dict(self.errors)}", 120)
 
     @contextlib.contextmanager
     def during(self, pause_max_s=PAUSE_MAX_S, is_planned=True):
