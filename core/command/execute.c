@@ -479,7 +479,7 @@ __attribute__((no_stack_protector)) static void run_checked(struct executor *x, 
         x->hooks.inspect(x->hooks.arg, call);
     } else {
         execute_call(x, call);
-        prepared->not_run |= call->postponed; /* EXEC calls hooks.propose itself. */
+        prepared->not_run |= call->postponed; /* EXEC can be held after it has begun. */
     }
 }
 

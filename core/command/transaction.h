@@ -80,7 +80,7 @@ struct transaction {
     bool has_unknown_size; /* True if it may copy its own writes, which a dry run cannot see. */
     bool runs_once;        /* True if it has no rollback, because it uses no data or a modifier. */
     bool defers;     /* True if transaction_run() skips the commands that a rollback cannot undo. */
-    bool is_counted; /* True if struct cross_slot_use has it, so that a retry adds nothing. */
+    bool is_counted; /* True once it was counted as cross-slot. A retry must not count again. */
     /* For ACL checks: the database of the last queued SELECT plus 1, or 0 if there was none. */
     uint8_t selected;
     uint32_t flags; /* The union of the flags of all queued commands. */

@@ -289,12 +289,28 @@ def test_only_an_edit_that_starts_replication_does_not_wait_for_the_last_member(
     await_value(cluster, "cluster.replicas", "3")
 
 
+@pytest.mark.slow
+def test_a_cluster_of_one_node_grows_to_three_replicas(scene):
+    cluster = Cluster(scene, cluster__replicas=1, cluster__expect=1)
+    first = cluster.start(0, discovery_DOT_static__nodes=f"node-1=localhost:{cluster.ports[0]}")
+    assert ask(cluster.ready().nodes[0], "SET", "key", "value") == "OK"
+    for i in (1, 2):
+        cluster.start(i)
+    cluster.ready().calm()
+    ctl(first, "cluster", "replicas", 3)
+    until(lambda: len(cluster.status(0)["voters"][0]) == 3, "three voters", 60)
+    cluster.calm().kill(0)
+    until(lambda: ask(cluster.nodes[1], "GET", "key") == b"value", "the other nodes to serve the key", 60)
+
+
 def test_a_withdrawn_edit_does_not_help_to_start_replication(scene):
     cluster = sharded(scene)
     files = Files(cluster, *["[cluster]\nreplicas = 1\n"] * 3).start_all()
     files.reload(1, "[cluster]\nreplicas = 3\n")
+    until(lambda: "edit waits" in doctor(cluster.nodes[1]), "the edit")
     assert ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "sieve") == "OK"  # The first node learns of the edit.
     files.reload(1, "[cluster]\nreplicas = 1\n")
+    until(lambda: "edit waits" not in doctor(cluster.nodes[1]), "its withdrawal")
     files.reload(0, "[cluster]\nreplicas = 3\n")
     until(lambda: "has read other values" in doctor(cluster.nodes[0]), "the edit to wait")
     assert ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "lru") == "OK"  # It would follow an agreed edit.

@@ -247,7 +247,11 @@ def test_only_a_restart_of_all_members_drops_the_rows(scene):
     assert len(service.requests) == 1
     cluster.stop_all()
     service.rows["a"] = "41"
-    cluster.start_all()
+    alone = cluster.start(0).wait_ready()
+    until(lambda: total([alone], "source_t_rows_unverified") == 1, "a node without a leader to doubt its rows")
+    for i in (1, 2):
+        cluster.start(i)
+    cluster.ready()
     assert until(lambda: not isinstance(reply := ask(cluster.nodes[0], "INCR", "t:a"), Refused) and reply, "INCR") == 42
 
 

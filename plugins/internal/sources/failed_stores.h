@@ -32,8 +32,8 @@ struct failed_store {
 
 /* failed_stores_add() notes a row that the database has not stored. */
 void failed_stores_add(struct failed_stores *failed, struct failed_store store, uint64_t now_ms);
-/* failed_stores_tick() returns true during a pause. is_impaired is true while another voter can do
- * more than this node. Call it regularly. */
+/* failed_stores_tick() returns true while the node must report the fault. is_impaired is true while
+ * another voter can do more than this node. Call it regularly. */
 bool failed_stores_tick(struct failed_stores *failed, bool is_impaired, uint64_t now_ms);
 
 #endif
