@@ -1,5 +1,5 @@
 /* This file lists the commands and categories that a node may lack (see known_names.h).
- * tests/e2e/test_acl_absent_commands.py compares the lists with real servers and our plugins. */
+ * test_acl_absent_commands.py compares the lists with real servers and our plugins. */
 #include "plugins/internal/acl/known_names.h"
 
 #include <string.h>

@@ -125,7 +125,7 @@ static void print_group(FILE *to, const char *group)
     }
 }
 
-/* These commands of Valkey 9.1 are not implemented. tests/e2e/test_unsupported_commands.py checks
+/* These commands of Valkey 9.1 are not implemented. test_unsupported_commands.py checks
  * the list. */
 static const struct {
     const char *names, *why;

@@ -2,7 +2,7 @@
  * Redis for a command that only Redis has. Clients route and cache commands by these values. The
  * node never uses them, so they are not part of the command definitions.
  *
- * Only the bundled commands have traits. tests/e2e/test_command_info.py checks them.
+ * Only the bundled commands have traits. tests/e2e/commands/test_command_info.py checks them.
  *
  * Thread: any.
  * Cost: each function searches a few kilobytes of text. */

@@ -156,3 +156,16 @@ def cache_mode(scene):
 
 
 MODES = (in_memory, with_a_log, follower, sharded, cache_mode)
+
+
+def exchange(scene, requests, **options):
+    """Starts a node with a memcached port, and returns all responses to the requests."""
+    port = free_port()
+    scene.node(protocol_DOT_memcached__port=port, protocol_DOT_memcached__database=0, **options)
+    return responses_at(port, requests)
+
+
+def responses_at(port, requests):
+    with socket.create_connection(("127.0.0.1", port)) as connection, connection.makefile("rb") as responses:
+        connection.sendall(requests + b"quit\r\n")
+        return responses.read()

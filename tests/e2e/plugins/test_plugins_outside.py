@@ -6,9 +6,9 @@ import subprocess
 import pytest
 
 from kit import programs, where
+from kit.json_application import check_redis_py
+from kit.memcached import exchange
 from kit.redis_client import client
-from test_json import check_redis_py
-from test_memcached_items import exchange
 
 
 def use_json(scene, path):

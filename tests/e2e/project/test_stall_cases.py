@@ -1,9 +1,10 @@
 """This suite checks that the benchmark of stalls has a case for every data command."""
-import pathlib
 import subprocess
 import sys
 
-BENCH = pathlib.Path(__file__).resolve().parent.parent / "bench"
+from kit import where
+
+BENCH = where.SOURCE / "tests" / "bench"
 
 
 def test_every_data_command_is_covered(scene):

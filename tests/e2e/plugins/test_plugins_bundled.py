@@ -12,15 +12,11 @@ from compare_redis import TYPES, Comparison
 
 from kit import valkey, where
 from kit.command_table import pairs, text
-from kit.plugins import INTERNAL_PLUGINS
+from kit.plugins import COMMAND_PLUGINS, INTERNAL_PLUGINS, OPTIONAL, REQUIRED, WITHOUT_MONITORING
 
 pytestmark = pytest.mark.needs_wal  # These tests choose the disabled plugins themselves.
 
-COMMAND_PLUGINS = sorted(path.parent.name for path in where.SOURCE.glob("plugins/command/*/CMakeLists.txt"))
-REQUIRED = ["acl", "admin", "keyspace"]
 NEEDED_BY = {"wal": "cluster", "scripting": "lua"}
-OPTIONAL = [name for name in COMMAND_PLUGINS + INTERNAL_PLUGINS if name not in REQUIRED]
-WITHOUT_MONITORING = {"health__port": None, "exporter_DOT_prometheus__port": None}
 
 
 def file_of(name):

@@ -1,8 +1,7 @@
 """This suite tests memcached items together with the other features of a node."""
-import socket
-
 from kit.durable import Durable, ask_all
 from kit.loomctl import tool
+from kit.memcached import responses_at
 from kit.scene import free_port
 from kit.tier import fill, info, on_disk, value
 from kit.until import until
@@ -10,19 +9,6 @@ from kit.until import until
 WRITES = [("MC.SET", "k", 1, 7, 0), ("MC.STORE", "k", 0, 0, 0, "APPEND"), ("MC.ARITH", "k", 1),
           ("MC.TOUCH", "k", "TTL", 1000), ("MC.INVALIDATE", "k", "STALE"), ("MC.TOUCH", "k", "LEASE"),
           ("MC.TOUCH", "k", "TTL", 0), ("MC.DELETE", "k")]
-
-
-def exchange(scene, requests, **options):
-    """Starts a node with a memcached port, and returns all responses to the requests."""
-    port = free_port()
-    scene.node(protocol_DOT_memcached__port=port, protocol_DOT_memcached__database=0, **options)
-    return responses_at(port, requests)
-
-
-def responses_at(port, requests):
-    with socket.create_connection(("127.0.0.1", port)) as connection, connection.makefile("rb") as responses:
-        connection.sendall(requests + b"quit\r\n")
-        return responses.read()
 
 
 def test_events_rollback_and_export(scene):

@@ -1,10 +1,10 @@
 """This suite tests ACL rules that name commands and categories which the node lacks."""
 import pytest
-from test_plugins_bundled import OPTIONAL, WITHOUT_MONITORING
 
 from kit import valkey
 from kit.cluster import three
 from kit.login import login
+from kit.plugins import OPTIONAL, WITHOUT_MONITORING
 from kit.until import until
 from kit.wire import Wire
 
