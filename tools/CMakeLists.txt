@@ -2,7 +2,7 @@
 # server, and load no internal plugin.
 add_compile_options($<$<CONFIG:Release>:-O2>)
 
-file(GLOB sources CONFIGURE_DEPENDS loomctl/*.c)
+file(GLOB_RECURSE sources CONFIGURE_DEPENDS loomctl/*.c)
 list(FILTER sources EXCLUDE REGEX /main.c$)
 add_library(loom_ctl STATIC ${sources}) # The unit tests link this library too.
 loom_unity(loom_ctl)

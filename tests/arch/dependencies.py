@@ -9,6 +9,7 @@ The test prints each violation, then "N passed, N failed", counted in rules.
 """
 import collections
 import functools
+import itertools
 import json
 import pathlib
 import re
@@ -20,6 +21,7 @@ SOURCE = pathlib.Path(__file__).resolve().parents[2]
 CORE_LINES_MAX = 40_000  # This includes comments. Never raise it: move or delete code instead.
 MODULE_HOOKS_MAX = 12
 LAYERS = {"base": 0, "protocol": 1, "plugin": 1, "store": 2, "command": 3, "config": 4, "server": 5}
+LOOMCTL_LAYERS = ("client", "cli", "transfer", "import", "backup", "wal", "cluster", "node")
 PUBLIC_KINDS = ("command", "discovery", "eviction", "exporter", "protocol", "source", "storage")
 PREFIX = "__wrap_"  # of the executable's exports: see cmake/LoomBundled.cmake
 CYCLE_MAX = 21  # files
@@ -243,6 +245,18 @@ def rule_tools_contain_no_server():
               for name in symbols(file)[0]} - {"main"}
     for tool in ("loomctl", "loomcache-check", "loomcache-launcher"):
         yield from (f"{tool} contains {name}" for name in sorted(symbols(tool)[0] & server))
+
+
+def rule_loomctl_has_layers():
+    """A directory of tools/loomctl uses only itself and earlier ones. Only cli/ reads the table of commands."""
+    root = BUILD / "obj/tools/CMakeFiles/loom_ctl.dir/loomctl"
+    paths = [path.relative_to(SOURCE / "tools/loomctl") for path in sources("tools/loomctl") if path.suffix == ".c"]
+    found = {path: symbols(f"{root / path}.o") for path in paths if path.name != "main.c"}
+    height = {name: i for i, name in enumerate((*LOOMCTL_LAYERS, ""))}
+    for (user, (_, needed)), (used, (defined, _)) in itertools.permutations(sorted(found.items()), 2):
+        here, there = user.parent.name, used.parent.name
+        if needed & defined and height[there] > height[here] and (here, there) != ("cli", ""):
+            yield f"{user} uses {used}: {', '.join(sorted(needed & defined))}"
 
 
 def rule_cycles_are_small():

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "core/base/crc32c.h"
-#include "tools/loomctl/archive_private.h"
+#include "tools/loomctl/backup/archive_private.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -5,7 +5,7 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
-#include "tools/loomctl/archive.h"
+#include "tools/loomctl/backup/archive.h"
 
 /* archive_add_file() adds dir/name to the archive. The file must have exactly the given size. */
 static inline void archive_add_file(struct archive_writer *writer, const char *dir, const char *name, size_t bytes)

@@ -1,13 +1,13 @@
 /* This file holds the table of loomctl's commands, and implements the simplest of them. */
 
 #include "tools/loomctl/commands.h"
-#include "tools/loomctl/apply.h"
-#include "tools/loomctl/args.h"
-#include "tools/loomctl/cluster_confirm.h"
-#include "tools/loomctl/files.h"
-#include "tools/loomctl/import.h"
-#include "tools/loomctl/link.h"
-#include "tools/loomctl/print.h"
+#include "tools/loomctl/cli/args.h"
+#include "tools/loomctl/cli/print.h"
+#include "tools/loomctl/client/link.h"
+#include "tools/loomctl/cluster/cluster_confirm.h"
+#include "tools/loomctl/import/import.h"
+#include "tools/loomctl/node/apply.h"
+#include "tools/loomctl/wal/wal_commands.h"
 
 static int run_simple(struct link *link, const struct ctl_args *args, struct error *error)
 {
@@ -333,18 +333,18 @@ const struct ctl_command ctl_commands[] = {
      .examples = {"loomctl source trigger users public.users id | psql -v ON_ERROR_STOP=1"}},
 
     {.heading = "Checking and repairing files",
-     COMMAND("wal verify", "[DIR | FILE]", 0, 1, files_verify,
+     COMMAND("wal verify", "[DIR | FILE]", 0, 1, wal_run_verify,
              "verify a data directory or a backup file"),
      .details = "The command reads the write-ahead log (WAL) and the snapshots. " ABOUT_DIR,
      .offline = true,
      .examples = {"loomctl wal verify /var/lib/loomcache/data", "loomctl wal verify monday.loom"}},
-    {COMMAND("wal show", "[DIR]", 0, 1, files_show, "print the frames of the WAL, one per line"),
+    {COMMAND("wal show", "[DIR]", 0, 1, wal_run_show, "print the frames of the WAL, one per line"),
      .details = ABOUT_DIR, .offline = true,
      .options = {OPTION("--start", "begin at this position of the WAL"),
                  OPTION("--group", "print only the frames of this Raft group"),
                  OPTION("--limit", "print at most N frames (default 100)")},
      .examples = {"loomctl wal show data --group 0 --start 4096 --limit 20"}},
-    {COMMAND("wal repair", "DIR --truncate-at SEGMENT:OFFSET", 1, 1, files_repair,
+    {COMMAND("wal repair", "DIR --truncate-at SEGMENT:OFFSET", 1, 1, wal_run_repair,
              "truncate the WAL of a stopped node"),
      .details = "loomctl wal verify prints the position of the damage. The command asks for "
                 "confirmation, so a script needs --yes.",

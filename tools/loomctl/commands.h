@@ -3,8 +3,8 @@
 #ifndef TOOLS_LOOMCTL_COMMANDS_H
 #define TOOLS_LOOMCTL_COMMANDS_H
 
-#include "tools/loomctl/args.h"
-#include "tools/loomctl/print.h"
+#include "tools/loomctl/cli/args.h"
+#include "tools/loomctl/cli/print.h"
 
 /* ---- help.c, completion.c: help and shell completion ----------------------------------------- */
 

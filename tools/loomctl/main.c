@@ -5,10 +5,10 @@
 #include <unistd.h>
 
 #include "core/base/version.h"
+#include "tools/loomctl/cli/confirm.h"
+#include "tools/loomctl/cli/print.h"
+#include "tools/loomctl/client/link.h"
 #include "tools/loomctl/commands.h"
-#include "tools/loomctl/confirm.h"
-#include "tools/loomctl/link.h"
-#include "tools/loomctl/print.h"
 
 static int print_failure(const struct error *error)
 {

@@ -15,7 +15,7 @@
 #include "tests/kit/archive_kit.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/internal/wal/files/fake_disk.h"
-#include "tools/loomctl/archive_private.h"
+#include "tools/loomctl/backup/archive_private.h"
 
 TestSuite(archive, .init = scratch_open, .fini = scratch_close, .timeout = 60);
 

@@ -8,8 +8,8 @@
 #include <unistd.h>
 
 #include "tests/kit/scratch.h"
-#include "tools/loomctl/archive.h"
-#include "tools/loomctl/archive_disk.h"
+#include "tools/loomctl/backup/archive.h"
+#include "tools/loomctl/backup/archive_disk.h"
 
 TestSuite(archive_disk, .init = scratch_open, .fini = scratch_close);
 

@@ -1,0 +1,118 @@
+/* This file implements `loomctl doctor`, which prints the findings of LOOM.DOCTOR. */
+#include "tools/loomctl/commands.h"
+
+#include <string.h>
+
+#include "tools/loomctl/cli/print.h"
+#include "tools/loomctl/transfer/target.h"
+
+json_t *doctor_finding_json(const redisReply *finding)
+{
+    return JSON_OF({"level", json_of_text(link_text(finding, "level"))},
+                   {"check", json_of_text(link_text(finding, "check"))},
+                   {"node", json_of_text(link_text(finding, "node"))},
+                   {"text", json_of_text(link_text(finding, "text"))});
+}
+
+void doctor_print_finding(const redisReply *finding)
+{
+    printf("%-5s %s\n", PLAIN(16, link_text(finding, "level")),
+           PLAIN(1200, link_text(finding, "text")));
+}
+
+/* shared_text() returns the text of a finding without its ending " (on NODE)". The result is empty
+ * if the text has another ending. */
+static struct loom_slice shared_text(const redisReply *finding)
+{
+    struct loom_slice text = link_text(finding, "text");
+    char ending[160];
+    size_t n =
+        (size_t)snprintf(ending, sizeof ending, " (on %s)", PLAIN(140, link_text(finding, "node")));
+    bool has_ending = text.len > n && memcmp(text.data + text.len - n, ending, n) == 0;
+
+    return slice_of(text.data, has_ending ? text.len - n : 0);
+}
+
+static bool is_same_finding(const redisReply *a, const redisReply *b)
+{
+    return shared_text(a).len > 0 && slice_equal(shared_text(a), shared_text(b)) &&
+           slice_equal(link_text(a, "level"), link_text(b, "level"));
+}
+
+/* print_merged() prints a finding that several members have once, with all their names. */
+static void print_merged(const redisReply *list, size_t at)
+{
+    const redisReply *finding = list->element[at];
+
+    if (shared_text(finding).len == 0) {
+        doctor_print_finding(finding);
+        return;
+    }
+    for (size_t i = 0; i < at; i++)
+        if (is_same_finding(finding, list->element[i])) return;
+    printf("%-5s %s (on ", PLAIN(16, link_text(finding, "level")),
+           PLAIN(1200, shared_text(finding)));
+    for (size_t i = at; i < list->elements; i++)
+        if (is_same_finding(finding, list->element[i]))
+            printf("%s%s", i > at ? ", " : "", PLAIN(140, link_text(list->element[i], "node")));
+    puts(")");
+}
+
+/* print_healthy() also shows the size of a cluster, unless the user may not ask for it. */
+static void print_healthy(struct link *link, bool json)
+{
+    char text[100] = "no problems found";
+    redisReply *status = NULL;
+    uint64_t is_cluster = 0;
+    struct error ignored;
+
+    if (link_ask_info(link, "cluster", "cluster_enabled", &is_cluster, &ignored) == 0 &&
+        is_cluster && link_ask(link, WORDS("LOOM.CLUSTER", "STATUS"), &status, &ignored) == 0) {
+        const redisReply *nodes = link_field(status, "nodes", REDIS_REPLY_ARRAY);
+        const redisReply *groups = link_field(status, "groups", REDIS_REPLY_ARRAY);
+
+        if (nodes != NULL && groups != NULL)
+            snprintf(text, sizeof text, "%zu nodes, %zu %s with a leader; no problems found",
+                     nodes->elements, groups->elements,
+                     groups->elements == 1 ? "group" : "groups, each");
+    }
+    freeReplyObject(status);
+    if (!json) printf("ok    %s\n", text);
+    else
+        print_json(JSON_OF({"level", json_of_string("ok")}, {"check", json_of_string("")},
+                           {"node", json_of_string("")}, {"text", json_of_string(text)}));
+}
+
+/* A node cannot check this itself, because its checks must not read keys. */
+static bool report_unfinished_import(struct link *link, bool json)
+{
+    if (!target_has_marker(link)) return false;
+    if (!json) printf("warn  %s\n", TARGET_UNFINISHED);
+    else
+        print_json(JSON_OF(
+            {"level", json_of_string("warn")}, {"check", json_of_string("import_unfinished")},
+            {"node", json_of_string("")}, {"text", json_of_string(TARGET_UNFINISHED)}));
+    return true;
+}
+
+int doctor_run(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    redisReply *list = NULL;
+    size_t n_bad = 0, n_warnings = 0;
+    int rc = link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("LOOM.DOCTOR"), &list, error);
+
+    for (size_t i = 0; rc == 0 && i < list->elements; i++) {
+        n_bad += slice_is(link_text(list->element[i], "level"), "bad");
+        n_warnings += slice_is(link_text(list->element[i], "level"), "warn");
+        if (args->json) print_json(doctor_finding_json(list->element[i]));
+        else print_merged(list, i);
+    }
+    freeReplyObject(list);
+    if (rc == 0 && n_bad == 0) n_warnings += report_unfinished_import(link, args->json);
+    if (rc != 0 || n_bad + n_warnings > 0) {
+        if (n_bad == 0) return rc;
+        return error_set(error, LOOM_E_STATE, "%zu problem%s found", n_bad, n_bad == 1 ? "" : "s");
+    }
+    print_healthy(link, args->json);
+    return 0;
+}
