@@ -162,7 +162,7 @@ function(loom_criterion name directory)
 endfunction()
 
 file(GLOB server_kit CONFIGURE_DEPENDS unit/core/server/*_kit.c unit/core/command/*_kit.c
-     unit/core/command/fixture.c unit/plugins/internal/wal/replica_kit.c
+     unit/core/command/fixture.c unit/plugins/internal/wal/wal_node_kit.c
      unit/plugins/internal/wal/records/checkpoint_kit.c)
 add_library(loom_server_kit STATIC ${server_kit})
 target_link_libraries(loom_server_kit PUBLIC loom_kit PkgConfig::CRITERION)

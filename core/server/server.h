@@ -86,7 +86,7 @@ struct server {
     const struct request_ops *request_ops;
     /* The interface for messages to other nodes. It is set only in a cluster. */
     const struct broadcast_ops *broadcast;
-    struct replica *replica; /* The WAL plugin's state, which is opaque to the core. */
+    struct wal_node *wal_node; /* The WAL plugin's state, which is opaque to the core. */
     /* The cluster plugin's opaque state, or NULL on a standalone node. */
     struct cluster *cluster;
     /* True if reads go through the submit queue too. It is set in MODULE_OPEN. */

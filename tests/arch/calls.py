@@ -24,7 +24,7 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("wal/snapshot", "pins retry bound salvage capture prune retention snapshotter"),
     ("wal/write", "submit_queue"),
     ("wal/recovery", "set_aside unusable_snapshots fit regroup identity recover"),
-    ("wal", "standalone replica"),
+    ("wal", "standalone wal_node"),
     ("cluster/raft", "valid engine_log engine_state engine_replication engine_election engine_membership engine"),
     ("cluster/placement", "ring level plan members_codec members"),
     ("cluster/transport", "message link detector peer_check peer cadence"),

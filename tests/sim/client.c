@@ -482,7 +482,7 @@ static bool is_uncommitted(const struct group *group, const struct request *requ
 static void check_order(struct sim_node *node, const struct asked *read)
 {
     if (read->n != 1 || changes(read) || read->text[0] == '-') return;
-    const struct group *group = &node->replica->groups[node_group_of(node, read->of[0].key)];
+    const struct group *group = &node->wal_node->groups[node_group_of(node, read->of[0].key)];
 
     for (const struct asked *a = read->client->first; a != read; a = a->next)
         if (a->request != NULL && a->request->logged && is_uncommitted(group, a->request))

@@ -49,7 +49,7 @@ static void count_packets(struct sim *sim)
 static struct sim_node *leader_besides(struct sim *sim, uint32_t group, const struct sim_node *paused)
 {
     NODES_EACH(node, sim)
-    if (node != paused && member_leads(&node->replica->groups[group])) return node;
+    if (node != paused && member_leads(&node->wal_node->groups[group])) return node;
     return NULL;
 }
 
@@ -74,7 +74,7 @@ static void pause_leader(struct sim *sim, uint32_t group)
             if (leader == NULL || leader_of(node->cluster, group) != leader->id) unknown_ms = ms;
             if (!reaches(node, paused)) continue;
             if (ms > r->suspected_ms) r->suspected_ms = ms;
-            if (ms > SUSPECT_ACTIVE_MAX_MS && node->replica->groups[group].member->voters.belongs)
+            if (ms > SUSPECT_ACTIVE_MAX_MS && node->wal_node->groups[group].member->voters.belongs)
                 sim_wrong(sim, "the follower %s does not suspect its paused leader", node->name);
         }
         sim_run_for(sim, start_us + ms * 1000 - sim->now_us);

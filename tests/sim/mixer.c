@@ -287,7 +287,7 @@ static bool mixer_block(void *arg, struct call *call, size_t offset)
 
 static uint64_t users_print(const struct sim_node *node)
 {
-    const struct metadata_item *users = node->replica->groups[0].metadata.users;
+    const struct metadata_item *users = node->wal_node->groups[0].metadata.users;
     uint64_t version = 0;
 
     return users != NULL && bytes_to_u64(users->name, &version) ? acl_state_fingerprint(version, users->body) : 0;

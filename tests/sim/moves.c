@@ -41,7 +41,7 @@ static struct group *leader_of_group(struct sim *sim, uint32_t index)
 
     for (uint32_t i = 0; i < sim->setup.n_nodes; i++) {
         struct sim_node *node = &sim->nodes[i];
-        struct group *group = node->up && !node->broken ? &node->replica->groups[index] : NULL;
+        struct group *group = node->up && !node->broken ? &node->wal_node->groups[index] : NULL;
 
         if (group == NULL || group->member == NULL || !member_leads(group)) continue;
         if (found == NULL || raft_term(group->raft) > raft_term(found->raft)) found = group;

@@ -72,26 +72,26 @@ void node_forget(struct sim_node *node)
     disk_sim_free(node->disk);
 }
 
-static int open_replica(struct sim_node *node, struct error *error)
+static int open_wal_node(struct sim_node *node, struct error *error)
 {
     const struct sim_setup *setup = &node->sim->setup;
-    const struct replica_settings settings = {.dir = node->dir,
-                                              .disk = disk_sim_disk(node->disk),
-                                              .node_id = node->name,
-                                              .n_groups = setup->n_groups,
-                                              .sync = WAL_SYNC_ALWAYS,
-                                              .interval_ms = 100,
-                                              .segment_bytes = 256u << 10,
-                                              .snapshot_entries = 200,
-                                              .trailing_entries = 30,
-                                              .trailing_bytes = 64u << 10,
-                                              .snapshot_memory_bytes = 16u << 20,
-                                              .inline_wal = true,
-                                              .inline_snapshots = true,
-                                              .fatal = on_fatal,
-                                              .arg = node};
+    const struct wal_node_settings settings = {.dir = node->dir,
+                                               .disk = disk_sim_disk(node->disk),
+                                               .node_id = node->name,
+                                               .n_groups = setup->n_groups,
+                                               .sync = WAL_SYNC_ALWAYS,
+                                               .interval_ms = 100,
+                                               .segment_bytes = 256u << 10,
+                                               .snapshot_entries = 200,
+                                               .trailing_entries = 30,
+                                               .trailing_bytes = 64u << 10,
+                                               .snapshot_memory_bytes = 16u << 20,
+                                               .inline_wal = true,
+                                               .inline_snapshots = true,
+                                               .fatal = on_fatal,
+                                               .arg = node};
 
-    return replica_open(&settings, node->store, &node->replica, error);
+    return wal_node_open(&settings, node->store, &node->wal_node, error);
 }
 
 static int open_cluster(struct sim_node *node, struct error *error)
@@ -114,7 +114,7 @@ static int open_cluster(struct sim_node *node, struct error *error)
         .wake = on_wake,
         .arg = node};
 
-    return cluster_open(node->replica, &settings, &node->cluster, error);
+    return cluster_open(node->wal_node, &settings, &node->cluster, error);
 }
 
 static void discover_all_nodes(struct sim_node *node)
@@ -145,17 +145,17 @@ static int open_queues(struct sim_node *node, struct error *error)
         *thread = (struct sim_thread){.node = node};
         if (executor_open(&thread->executor, node->store, error) != 0) return LOOM_E_NOMEM;
         thread->executor.propose_reads = true;
-        thread->queue = submit_queue_open(node->replica, &thread->executor, &hooks, error);
+        thread->queue = submit_queue_open(node->wal_node, &thread->executor, &hooks, error);
         if (thread->queue == NULL) return LOOM_E_NOMEM;
     }
     if (executor_open(&node->bus_executor, node->store, error) != 0) return LOOM_E_NOMEM;
-    node->bus_queue = submit_queue_open(node->replica, &node->bus_executor, &bus, error);
+    node->bus_queue = submit_queue_open(node->wal_node, &node->bus_executor, &bus, error);
     return node->bus_queue != NULL ? 0 : LOOM_E_NOMEM;
 }
 
 uint32_t node_group_of(const struct sim_node *node, const char *key)
 {
-    return group_of_slot(node->replica, hash_slot(key, strlen(key)))->index;
+    return group_of_slot(node->wal_node, hash_slot(key, strlen(key)))->index;
 }
 
 void node_start(struct sim_node *node)
@@ -178,10 +178,10 @@ void node_start(struct sim_node *node)
     node->life++;
     node->store = store_kit_open(odd ? "lru" : "fifo", &settings, &error);
     settings_lose_file(node);
-    if (node->store != NULL) rc = open_replica(node, &error);
+    if (node->store != NULL) rc = open_wal_node(node, &error);
     if (rc == 0) rc = open_cluster(node, &error);
     if (rc == 0) settings_start_node(node);
-    if (rc == 0) rc = replica_recover(node->replica, &error);
+    if (rc == 0) rc = wal_node_recover(node->wal_node, &error);
     if (rc == 0) rc = open_queues(node, &error);
     if (rc != 0) {
         sim_wrong(sim, "%s does not start: %s", node->name, error.text);
@@ -189,7 +189,7 @@ void node_start(struct sim_node *node)
     }
     memset(node->members, 0, sizeof node->members);
     node->up = true;
-    node->id = node->replica->self;
+    node->id = node->wal_node->self;
     sim->result->starts++;
     discover_all_nodes(node);
     mixer_start(node);
@@ -216,7 +216,7 @@ static void sync_soon(struct sim_node *node)
     struct sim *sim = node->sim;
     uint64_t delay_us = 100 + sim_below(sim, 2000);
 
-    if (node->sync_due || wal_position(node->replica->log) == wal_durable_position(node->replica->log)) return;
+    if (node->sync_due || wal_position(node->wal_node->log) == wal_durable_position(node->wal_node->log)) return;
     if (node->stalled_until_us > sim->now_us) delay_us += node->stalled_until_us - sim->now_us;
     node->sync_due = true;
     sim_at(sim, delay_us, (struct sim_event){.kind = EVENT_SYNC, .node = node->index, .life = node->life});
@@ -226,7 +226,7 @@ void node_sync(struct sim_node *node)
 {
     node->sync_due = false;
     if (node->broken) return;
-    wal_work_inline(node->replica->log);
+    wal_work_inline(node->wal_node->log);
     if (!node->broken) sync_soon(node);
     node_turn_soon(node, 1);
 }
@@ -275,7 +275,7 @@ void node_turn(struct sim_node *node)
     next_ms = cluster_run_once(node->cluster, clock_boot_ms());
     /* A snapshot would wait in real time for the paused worker. */
     if (!node->broken && !node_has_paused_worker(node) && sim->now_us >= node->no_snapshot_until_us &&
-        replica_snapshot_step(node->replica))
+        wal_node_snapshot_step(node->wal_node))
         sim->result->snapshots++;
     if (node->broken) return;
     net_send(node);
@@ -323,10 +323,10 @@ void node_host_stop(struct sim_node *node, bool power)
     clients_lost(node);
     mixer_stop(node);
     for (int i = 0; i < SIM_THREADS; i++) probe_stop(&node->threads[i].probe);
-    replica_stop(node->replica);
+    wal_node_stop(node->wal_node);
     for (int i = 0; i < SIM_THREADS; i++) submit_queue_mute(node->threads[i].queue);
     submit_queue_mute(node->bus_queue);
-    replica_halt(node->replica);
+    wal_node_halt(node->wal_node);
     for (int i = 0; i < SIM_THREADS; i++) submit_queue_close(node->threads[i].queue);
     submit_queue_close(node->bus_queue);
     reply_free(&node->reply);
@@ -334,10 +334,10 @@ void node_host_stop(struct sim_node *node, bool power)
     executor_close(&node->bus_executor);
     settings_sim_stop(&node->settings);
     cluster_close(node->cluster);
-    replica_close(node->replica);
+    wal_node_close(node->wal_node);
     store_close(node->store);
     node->cluster = NULL;
-    node->replica = NULL;
+    node->wal_node = NULL;
     node->store = NULL;
     node->up = false;
     node->life++;

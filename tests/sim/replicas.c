@@ -44,7 +44,7 @@ static uint64_t digest_of_state(const struct group *g)
     for (uint32_t i = 0; i < g->n_partitions; i++) {
         uint64_t cursor = 0;
 
-        s.p = store_partition(g->replica->store, g->first_partition + i);
+        s.p = store_partition(g->wal_node->store, g->first_partition + i);
         if ((s.n_left = s.p->stats.n_items) == 0) continue;
         do cursor = key_index_scan(&s.p->keys, cursor, sum_entry, &s);
         while (cursor != 0 && s.n_left > 0);
@@ -54,7 +54,7 @@ static uint64_t digest_of_state(const struct group *g)
 
 uint64_t replicas_digest(const struct sim_node *node, uint32_t group)
 {
-    return digest_of_state(&node->replica->groups[group]);
+    return digest_of_state(&node->wal_node->groups[group]);
 }
 
 /* position_of() returns false if the newest batch is not in the log yet. It also checks the order of the batches. */
@@ -83,9 +83,9 @@ void replicas_compare_group(struct sim_node *node, const struct group *g)
 
     if (member_leads(g) && raft_term(g->raft) > sim->terms[g->index]) sim->terms[g->index] = raft_term(g->raft);
     if (!position_of(node, g, &now) || g->member->data == DATA_LOADING ||
-        (now.index == seen->index && now.term == seen->term && g->replica->n_undone == seen->n_undone))
+        (now.index == seen->index && now.term == seen->term && g->wal_node->n_undone == seen->n_undone))
         return;
-    seen->index = now.index, seen->term = now.term, seen->n_undone = g->replica->n_undone;
+    seen->index = now.index, seen->term = now.term, seen->n_undone = g->wal_node->n_undone;
     if (sim->states == NULL) sim->states = calloc((sim_max_groups(sim) + 1) * (size_t)REMEMBERED, sizeof *sim->states);
     struct sim_state *first = &sim->states[g->index * REMEMBERED + now.index % REMEMBERED];
 
@@ -102,7 +102,7 @@ void replicas_compare_group(struct sim_node *node, const struct group *g)
 void replicas_compare(struct sim_node *node)
 {
     SIM_GROUPS_EACH (i, node->sim) {
-        const struct group *g = &node->replica->groups[i];
+        const struct group *g = &node->wal_node->groups[i];
 
         if (!g->worker.is_active && (g->head != NULL || g->applied != node->members[g->index].index ||
                                      g->applied_term != node->members[g->index].term))

@@ -14,7 +14,7 @@ static uint64_t count_entries(const struct sim_node *node)
 {
     uint64_t n = 0;
 
-    DATA_GROUPS_EACH (i, node->replica) n += node->replica->groups[i].last_index;
+    DATA_GROUPS_EACH (i, node->wal_node) n += node->wal_node->groups[i].last_index;
     return n;
 }
 
@@ -50,8 +50,8 @@ static void check_use(struct sim_node *node)
                       : cluster_is_formed(node->cluster) && !node->cluster->is_unconfirmed ? "serves clients"
                                                                                            : NULL;
 
-    DATA_GROUPS_EACH (i, node->replica)
-        if (node->replica->groups[i].member != NULL && member_leads(&node->replica->groups[i])) use = "leads a group";
+    DATA_GROUPS_EACH (i, node->wal_node)
+        if (node->wal_node->groups[i].member != NULL && member_leads(&node->wal_node->groups[i])) use = "leads a group";
     if (use != NULL && !is_removed(node))
         sim_wrong(node->sim, "%s %s under version %llu of the settings, after an OK for version %llu", node->name, use,
                   (unsigned long long)node->settings.version, (unsigned long long)node->sim->settings.ok_version);

@@ -124,12 +124,12 @@ static void hand_over(struct sim *sim, uint32_t index)
     uint32_t n = sim->setup.n_nodes;
 
     for (struct sim_node *node = sim->nodes; node < sim->nodes + n; node++) {
-        if (!node->up || node->broken || node->paused || !member_leads(&node->replica->groups[index])) continue;
+        if (!node->up || node->broken || node->paused || !member_leads(&node->wal_node->groups[index])) continue;
         const struct sim_node *target = &sim->nodes[(node->index + 1 + sim_below(sim, n - 1)) % n];
 
         if (sim->paused != NULL && sim->paused->node != node) target = sim->paused->node;
         submit_queue_set_time(node->bus_queue, node_unix_ms(node));
-        member_transfer(node->bus_queue, &node->replica->groups[index], target->id, clock_boot_ms(),
+        member_transfer(node->bus_queue, &node->wal_node->groups[index], target->id, clock_boot_ms(),
                         &(struct error){0});
         node_turn_soon(node, 5);
     }
@@ -191,12 +191,12 @@ static void fault(struct sim *sim, enum fault what)
         if (node->id != 0) disk_sim_capacity(node->disk, disk_sim_used(node->disk));
         break;
     case SNAPSHOT:
-        if (node->up && !node->broken) replica_snapshot_start(node->replica, &(struct error){0});
+        if (node->up && !node->broken) wal_node_snapshot_start(node->wal_node, &(struct error){0});
         break;
     case TRANSFER:
         if (node->up && !node->broken)
             cluster_transfer(node->cluster,
-                             group_map_id(&node->replica->map, (uint32_t)sim_below(sim, sim_max_groups(sim))),
+                             group_map_id(&node->wal_node->map, (uint32_t)sim_below(sim, sim_max_groups(sim))),
                              sim->nodes[b].name, &(struct error){0});
         break;
     case ZONE: fail_zone(sim, a % sim->setup.n_zones); break;

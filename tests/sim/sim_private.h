@@ -132,7 +132,7 @@ struct sim_node {
     char name[16], dir[300];
     struct disk_sim *disk;
     struct store *store;
-    struct replica *replica;
+    struct wal_node *wal_node;
     struct cluster *cluster;
     struct sim_thread threads[SIM_THREADS];
     struct executor bus_executor;
@@ -144,7 +144,7 @@ struct sim_node {
     uint64_t stalled_until_us;
     uint64_t busy_until_us; /* Raft accepts no entry from this node before this time. */
     struct sim_mixer mixer;
-    struct sim_member members[REPLICA_GROUPS_MAX];
+    struct sim_member members[WAL_NODE_GROUPS_MAX];
     /* For each group, the depth of the newest committed split that the disk of this node id has had (splits.c). */
     struct {
         uint64_t node_id;
@@ -182,7 +182,7 @@ struct sim {
     bool deaf[SIM_NODES_MAX][SIM_NODES_MAX]; /* deaf[a][b] is true if a receives nothing from b. */
     struct sim_thread *running, *paused;     /* The I/O thread that has its turn, and the one that is paused. */
     uint32_t due_pauses;                     /* Bit set of the steps at which the next worker is paused. */
-    uint64_t terms[REPLICA_GROUPS_MAX];      /* Term of each group's newest leader. */
+    uint64_t terms[WAL_NODE_GROUPS_MAX];     /* Term of each group's newest leader. */
     /* The splits that any node has applied: their number, their entries by group and depth, and the new depths. */
     uint32_t n_splits, depths[SIM_IDS_MAX];
     struct split_point splits[SIM_IDS_MAX][SNAPSHOT_DEPTH_MAX];

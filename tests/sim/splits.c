@@ -30,11 +30,11 @@ bool splits_has_group(const struct sim *sim, uint32_t id) { return id <= sim->se
 
 uint32_t splits_group_of(const struct sim_node *node, const char *key)
 {
-    struct replica *r = node->replica;
-    uint32_t partition = store_partition_of_slot(r->store, hash_slot(key, strlen(key)))->index, depth = 0;
+    struct wal_node *w = node->wal_node;
+    uint32_t partition = store_partition_of_slot(w->store, hash_slot(key, strlen(key)))->index, depth = 0;
 
-    while (node->sim->depths[group_map_id_at(&r->map, partition, depth)] > depth) depth++;
-    return group_map_id_at(&r->map, partition, depth);
+    while (node->sim->depths[group_map_id_at(&w->map, partition, depth)] > depth) depth++;
+    return group_map_id_at(&w->map, partition, depth);
 }
 
 /* splits_event() is the operator, who repeats the request until all groups have been split. */
@@ -67,7 +67,7 @@ static bool is_unlucky(struct sim *sim)
 static void strand_follower(struct sim_node *node)
 {
     SIM_GROUPS_EACH (i, node->sim) {
-        const struct group *g = &node->replica->groups[i];
+        const struct group *g = &node->wal_node->groups[i];
         uint64_t last = g->last_index;
 
         if (last <= g->commit || last == node->stranded[i] || raft_state(g->raft) != RAFT_FOLLOWER ||
@@ -110,7 +110,7 @@ static bool has_entry(const struct group *g, struct split_point point)
 static void note_entries(struct sim_node *node)
 {
     SIM_GROUPS_EACH (i, node->sim) {
-        const struct group *g = &node->replica->groups[i];
+        const struct group *g = &node->wal_node->groups[i];
         const struct split_point point = node->sim->splits[i][g->depth];
 
         if (g->n_partitions > 0 && has_entry(g, point) && raft_persisted_index(g->raft) >= point.index) {
@@ -141,20 +141,20 @@ void splits_applying(struct sim_node *node, const struct group *g, uint32_t chil
 /* check_ranges() checks that each partition has one group, and that a group without partitions takes no part. */
 static void check_ranges(struct sim_node *node)
 {
-    struct replica *r = node->replica;
+    struct wal_node *w = node->wal_node;
     uint32_t n_held = 0;
 
     SIM_GROUPS_EACH (i, node->sim) {
-        const struct group *g = &r->groups[i];
+        const struct group *g = &w->groups[i];
 
         n_held += g->n_partitions;
         for (uint32_t k = g->first_partition; k < g->first_partition + g->n_partitions; k++)
-            if (group_of_partition(r, k) != g || (store_partition(r->store, k)->log != &g->log && !g->worker.is_active))
+            if (group_of_partition(w, k) != g || (store_partition(w->store, k)->log != &g->log && !g->worker.is_active))
                 sim_wrong(node->sim, "group %u: another group of %s has its partition %u", i, node->name, k);
         if (g->n_partitions == 0 && (raft_term(g->raft) != 0 || node->cluster->installs->receiving[i] != NULL))
             sim_wrong(node->sim, "group %u: %s takes part while a wider group has its slots", i, node->name);
     }
-    if (n_held != store_n_partitions(r->store))
+    if (n_held != store_n_partitions(w->store))
         sim_wrong(node->sim, "the groups of %s have %u partitions in total", node->name, n_held);
 }
 
@@ -162,11 +162,11 @@ static void check_ranges(struct sim_node *node)
 static void check_owed(struct sim_node *node)
 {
     SIM_GROUPS_EACH (i, node->sim) {
-        const struct group *g = &node->replica->groups[i];
+        const struct group *g = &node->wal_node->groups[i];
         uint32_t depth = node->owed[i].depth;
 
         if (depth == 0 || node->owed[i].node_id != node->id) continue;
-        const struct group *child = &node->replica->groups[group_map_child(&node->replica->map, i, depth - 1)];
+        const struct group *child = &node->wal_node->groups[group_map_child(&node->wal_node->map, i, depth - 1)];
 
         if (g->depth < depth ? !has_entry(g, node->sim->splits[i][depth - 1]) : child->applied == 0 && !child->has_left)
             sim_wrong(node->sim, "group %u: %s has discarded a committed split without applying it", i, node->name);

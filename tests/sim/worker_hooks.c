@@ -34,15 +34,15 @@ WRAPPED(split_move_data);
 WRAPPED(split_must_apply);
 WRAPPED(capture_write_sections);
 
-static struct sim_node *node_of(const struct replica *r) { return r->settings.arg; }
+static struct sim_node *node_of(const struct wal_node *w) { return w->settings.arg; }
 
 /* ---- pauses ---------------------------------------------------------------------------------- */
 
 static void expect_unlocked(struct sim_node *node)
 {
     SIM_GROUPS_EACH (i, node->sim)
-        if (pthread_mutex_trylock(&node->replica->groups[i].lock) == 0)
-            pthread_mutex_unlock(&node->replica->groups[i].lock);
+        if (pthread_mutex_trylock(&node->wal_node->groups[i].lock) == 0)
+            pthread_mutex_unlock(&node->wal_node->groups[i].lock);
         else sim_wrong(node->sim, "%s works on its data while it holds the lock of group %u", node->name, i);
 }
 
@@ -78,16 +78,16 @@ static void pause_at(struct sim_node *node, const struct group *group, enum sim_
 
 void __wrap_member_execute(struct submit_queue *queue, struct group *group, struct request *requests)
 {
-    replicas_compare_group(node_of(group->replica), group);
+    replicas_compare_group(node_of(group->wal_node), group);
     __real_member_execute(queue, group, requests);
-    replicas_compare_group(node_of(group->replica), group);
+    replicas_compare_group(node_of(group->wal_node), group);
 }
 
 void __wrap_request_execute(struct submit_queue *queue, struct request *request, struct staged *upload, uint64_t now_ms)
 {
-    struct sim_node *node = node_of(queue->replica);
+    struct sim_node *node = node_of(queue->wal_node);
     struct sim *sim = node->sim;
-    const struct group *group = group_of_partition(queue->replica, request->first_partition);
+    const struct group *group = group_of_partition(queue->wal_node, request->first_partition);
     uint64_t k = 0;
 
     if (group->open != NULL) probe_check_start(node, request, now_ms);
@@ -111,8 +111,8 @@ void __wrap_request_execute(struct submit_queue *queue, struct request *request,
 bool __wrap_request_read_if(struct submit_queue *queue, struct request *request, uint64_t now_ms,
                             struct read_condition *condition)
 {
-    struct sim_node *node = node_of(queue->replica);
-    const struct group *group = &queue->replica->groups[request->group];
+    struct sim_node *node = node_of(queue->wal_node);
+    const struct group *group = &queue->wal_node->groups[request->group];
 
     pause_at(node, group, STEP_LOCAL_READ);
     bool has_run = __real_request_read_if(queue, request, now_ms, condition);
@@ -126,14 +126,14 @@ bool __wrap_request_read_if(struct submit_queue *queue, struct request *request,
 void __wrap_write_batch_seal(struct submit_queue *queue, struct group *group)
 {
     __real_write_batch_seal(queue, group);
-    if (group->open->has_entry) pause_at(node_of(group->replica), group, STEP_PROPOSE);
+    if (group->open->has_entry) pause_at(node_of(group->wal_node), group, STEP_PROPOSE);
 }
 
 /* Raft sometimes refuses the entry after a part, as it does if too many entries are in flight. The leader is then
  * killed, so that the next leader finds a batch without its end. */
 int __wrap_member_submit(struct group *group, enum raft_entry_type type, struct loom_slice payload)
 {
-    struct sim_node *node = node_of(group->replica);
+    struct sim_node *node = node_of(group->wal_node);
     struct sim *sim = node->sim;
 
     if (sim->now_us < node->busy_until_us) return LOOM_E_BUSY;
@@ -152,7 +152,7 @@ int __wrap_member_submit(struct group *group, enum raft_entry_type type, struct 
 void __wrap_group_release_batch(struct submit_queue *queue, struct group *group)
 {
     const struct write_batch *batch = group->head;
-    struct sim_node *node = node_of(group->replica);
+    struct sim_node *node = node_of(group->wal_node);
     struct log_entry entry;
 
     ASSERT(log_entry_parse(slice_of(batch->effects.redo.at, batch->effects.redo.bytes), &entry, NULL) == 0);
@@ -172,7 +172,7 @@ void __wrap_write_batch_lock(const struct write_batch *batch)
 
 int __wrap_group_undo_batches(struct group *group)
 {
-    struct sim_node *node = node_of(group->replica);
+    struct sim_node *node = node_of(group->wal_node);
     bool has_changes = group_has_changes(group), is_abandoned = has_changes && group->head->is_abandoned;
     int rc = __real_group_undo_batches(group);
 
@@ -202,14 +202,14 @@ int __wrap_apply_log_entry(struct group *group, bool group_only, struct loom_sli
 
 int __wrap_split_move_data(struct group *group, bool has_keys, struct group **ret, struct error *error)
 {
-    struct sim_node *node = node_of(group->replica);
+    struct sim_node *node = node_of(group->wal_node);
     uint64_t *counts = node->sim->result->counts;
 
     if (!node->up) counts[COUNT_REPLAYED_SPLITS] += has_keys;
     else if (!has_keys) counts[member_installing(group->member) ? COUNT_MISSED_SPLITS : COUNT_EMPTY_SPLITS]++;
-    else splits_applying(node, group, group_map_child(&group->replica->map, group->index, group->depth));
+    else splits_applying(node, group, group_map_child(&group->wal_node->map, group->index, group->depth));
     if (!node->up) return __real_split_move_data(group, has_keys, ret, error);
-    counts[COUNT_CHECKPOINT_SPLITS] += node_has_paused_worker(node) && !snapshotter_idle(node->replica);
+    counts[COUNT_CHECKPOINT_SPLITS] += node_has_paused_worker(node) && !snapshotter_idle(node->wal_node);
     pause_at(node, group, STEP_SPLIT);
     return __real_split_move_data(group, has_keys, ret, error);
 }
@@ -226,7 +226,7 @@ bool __wrap_split_must_apply(struct group *group, const struct split_history *hi
  * checkpoint has begun. Its last I/O thread stands for the snapshot thread. */
 int __wrap_capture_write_sections(struct capture *t, struct error *error)
 {
-    struct sim_node *node = node_of(t->r);
+    struct sim_node *node = node_of(t->wal_node);
     struct sim *sim = node->sim;
 
     if (sim->paused == NULL && !sim->calm && sim->n_splits > 0 &&

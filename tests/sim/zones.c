@@ -50,7 +50,7 @@ static void check_voters_of(struct sim_node *node, uint32_t group, const struct 
 void zones_check(struct sim_node *node)
 {
     if (node->sim->setup.n_zones + node->sim->setup.n_readers == 0) return;
-    for (uint32_t i = 0; i < replica_n_ids(node->replica); i++)
+    for (uint32_t i = 0; i < wal_node_n_ids(node->wal_node); i++)
         check_voters_of(node, i, &node->cluster->reconciler->changes[i].report);
 }
 

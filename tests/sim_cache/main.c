@@ -565,7 +565,7 @@ static bool all_route_around(const struct node *lost, uint32_t group)
         if (node == lost) continue;
         uint64_t id = leader_of(node->cluster, group);
 
-        if (id == 0 || id == lost->cache->replica->self) return false;
+        if (id == 0 || id == lost->cache->wal_node->self) return false;
     }
     return true;
 }

@@ -44,7 +44,7 @@ static void drop_lease_holder(struct node *coordinator)
         for (uint32_t group = 0; group < N_GROUPS; group++) holds_lease |= node_may_use(node, group);
         sim.current = coordinator;
         if (!holds_lease) continue;
-        if (cache_table_find(&coordinator->cache->table, node->cache->replica->self) != NULL) {
+        if (cache_table_find(&coordinator->cache->table, node->cache->wal_node->self) != NULL) {
             if (now_and_then(2000)) cut_link(coordinator, node);
         } else if (now_and_then(1)) {
             isolate(node);

@@ -33,14 +33,14 @@
 #define PLUGIN_COMMANDS_MAX 512u
 #define PAIR_KEYS 4u
 
-struct replica {
+struct wal_node {
     struct store *store;
     struct executor executor;
     struct reply reply;
 };
 
 struct pair {
-    struct replica leader, follower;
+    struct wal_node leader, follower;
     struct store_log log;
     struct effects fx;
     struct plugin_instance *instance;
@@ -117,12 +117,12 @@ static int pair_open(struct pair *pair, const struct subject *s, struct error *e
             pair->commands[pair->n_commands++] = command;
     }
     for (size_t i = 0; rc == 0 && i < 2; i++) {
-        struct replica *r = i == 0 ? &pair->leader : &pair->follower;
+        struct wal_node *w = i == 0 ? &pair->leader : &pair->follower;
 
-        if ((r->store = conformance_store_open(s, "lru", 0, i + 1, error)) == NULL)
+        if ((w->store = conformance_store_open(s, "lru", 0, i + 1, error)) == NULL)
             return error->code;
-        store_set_logged(r->store);
-        rc = executor_open(&r->executor, r->store, error);
+        store_set_logged(w->store);
+        rc = executor_open(&w->executor, w->store, error);
     }
     if (rc == 0) rc = store_log_attach(&pair->log, pair->leader.store, 0, 1);
     pair->fx = (struct effects){.store = pair->leader.store, .log = &pair->log, .n_partitions = 1};
@@ -170,14 +170,14 @@ static const struct command *pair_draw_call(struct pair *pair)
 
 /* ---- the leader's effects -------------------------------------------------------------------- */
 
-static void pair_execute(struct pair *pair, struct replica *r, const struct command *command)
+static void pair_execute(struct pair *pair, struct wal_node *w, const struct command *command)
 {
     struct session session;
     struct call call = {.command = command,
-                        .executor = &r->executor,
-                        .store = r->store,
+                        .executor = &w->executor,
+                        .store = w->store,
                         .session = &session,
-                        .reply = &r->reply,
+                        .reply = &w->reply,
                         .argc = pair->argc,
                         .argv = pair->argv,
                         .now_ms = pair->now_ms,
@@ -185,9 +185,9 @@ static void pair_execute(struct pair *pair, struct replica *r, const struct comm
                         .detached = true};
 
     session_init(&session, 0);
-    reply_begin(&r->reply, 3, REPLY_BYTES_MAX);
-    effects_current = r == &pair->leader ? &pair->fx : NULL;
-    execute_detached(&r->executor, &call, NULL);
+    reply_begin(&w->reply, 3, REPLY_BYTES_MAX);
+    effects_current = w == &pair->leader ? &pair->fx : NULL;
+    execute_detached(&w->executor, &call, NULL);
     effects_current = NULL;
     pair->used_random = call.seed != 0;
 }

@@ -96,7 +96,7 @@ static void run_error(struct call *call)
 
 static void run_reload(struct call *call)
 {
-    if (server_of(call)->replica != NULL)
+    if (server_of(call)->wal_node != NULL)
         call_error(call,
                    "DEBUG RELOAD is not supported: restart the node to load its data from disk");
     else

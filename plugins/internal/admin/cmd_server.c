@@ -44,7 +44,7 @@ static void run_shutdown(struct call *call)
         call_error(call, "No shutdown in progress.");
         return;
     }
-    if (save && server_of(call)->replica == NULL) {
+    if (save && server_of(call)->wal_node == NULL) {
         call_error(call, "SHUTDOWN SAVE failed: persistence is off (server.persistence_enabled)");
         return;
     }

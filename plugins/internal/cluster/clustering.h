@@ -91,7 +91,7 @@ void cache_make_queue_ops(struct request_ops *ret);
 /* is_replicated() returns true in a cluster that is not in cache mode. */
 static inline bool is_replicated(const struct server *server)
 {
-    return server->cluster != NULL && server->replica != NULL;
+    return server->cluster != NULL && server->wal_node != NULL;
 }
 
 /* discovery_open() starts the discovery plugin, if one is configured. The peers that it finds are

@@ -190,7 +190,7 @@ static int clustering_join(struct server *server, struct error *error)
     settings.peer_port = bus_port(bus);
     if (config_is_cache(config))
         rc = cache_attach(clustering_of(server)->cache, &settings, &server->cluster, error);
-    else rc = cluster_open(server->replica, &settings, &server->cluster, error);
+    else rc = cluster_open(server->wal_node, &settings, &server->cluster, error);
     if (rc == 0) rc = settings_open(server, error);
     if (rc == 0) scaling_publish(server);
     if (rc == 0) rc = bus_attach(bus, server->cluster, error);

@@ -57,7 +57,7 @@ static void view_statistics(struct statistics_reader *f)
               GAUGE("loomcache_cluster_leaderless_groups",
                     "Number of Raft groups for which this node cannot reach a leader."));
     /* A rolling restart must not take the next copy before this one is back. */
-    if (v.awaits_keys) statistics_problem(f, PROBLEM_WAITING, REPLICA_LACKS_KEYS);
+    if (v.awaits_keys) statistics_problem(f, PROBLEM_WAITING, WAL_NODE_LACKS_KEYS);
     if (cluster != NULL && !v.quorum)
         statistics_problem(f, quorum_problem(cluster, &v), "%s", v.why);
     STATISTIC(

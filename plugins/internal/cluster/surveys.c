@@ -20,7 +20,7 @@ static const char *const failures[] = {NULL,      "unsupported", "failed",      
                                        "timeout", "joining",     "disconnected"};
 
 struct respondent {
-    uint64_t id, epoch; /* The node, and the connection on which the question was sent. */
+    uint64_t id, connection_id; /* The node, and the connection on which the question was sent. */
     char name[CLUSTER_NAME_BYTES];
     bool is_joining; /* True if the node is connected, but one side may not be a member yet. */
     enum outcome outcome;
@@ -218,7 +218,8 @@ static bool is_awaited(struct cluster *c, struct respondent *r)
 {
     const struct peer *peer = r->outcome == AWAITED ? peer_of_id(c, r->id) : NULL;
 
-    if (peer != NULL && (!peer_is_linked(peer) || LOAD_RELAXED(peer->epoch) != r->epoch))
+    if (peer != NULL &&
+        (!peer_is_linked(peer) || LOAD_RELAXED(peer->connection_id) != r->connection_id))
         r->outcome = LOAD_RELAXED(peer->is_exiting) ? UNREACHABLE : DISCONNECTED;
     return r->outcome == AWAITED;
 }
@@ -292,7 +293,7 @@ static void send_question(struct open_survey *s, const struct module *module)
     for (struct respondent *r = s->respondents + 1; r < s->respondents + s->n_respondents; r++) {
         const struct peer *peer = peer_of_id(server->cluster, r->id);
 
-        r->epoch = peer != NULL ? LOAD_RELAXED(peer->epoch) : 0;
+        r->connection_id = peer != NULL ? LOAD_RELAXED(peer->connection_id) : 0;
         if (cluster_send(server->cluster, r->id, BROADCAST_SURVEY,
                          (struct loom_slice[]){packed(&p), text_bytes(&s->question)}, 2))
             continue;

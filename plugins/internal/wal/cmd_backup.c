@@ -30,7 +30,7 @@ static uint64_t now_ms(void) { return clock_monotonic_ns() / 1000000; }
 
 static void drop(struct backup *backup)
 {
-    if (backup->sequence != 0) replica_snapshot_unpin(backup->server->replica, backup->owner);
+    if (backup->sequence != 0) wal_node_snapshot_unpin(backup->server->wal_node, backup->owner);
     __atomic_fetch_sub(&wal_plugin_of(backup->server)->backups.n, 1, __ATOMIC_RELAXED);
     mem_free(MEM_OTHER, backup->groups);
     *backup = (struct backup){0};
@@ -132,16 +132,16 @@ static int compare_files(const void *a, const void *b)
 
 static struct backup_group group_now(const struct backup *backup, uint32_t i)
 {
-    struct replica *r = backup->server->replica;
+    struct wal_node *w = backup->server->wal_node;
     struct backup_group now = {.index = 1};
 
-    if (i >= replica_ids_max(r)) return (struct backup_group){0};
+    if (i >= wal_node_ids_max(w)) return (struct backup_group){0};
     if (!backup->is_partial)
-        now.index = replica_sequencer(r)->barrier_index(backup->server->cluster, i);
-    stall_lock(&r->groups[i].lock);
-    now.first_partition = r->groups[i].first_partition;
-    now.n_partitions = r->groups[i].n_partitions;
-    pthread_mutex_unlock(&r->groups[i].lock);
+        now.index = wal_node_sequencer(w)->barrier_index(backup->server->cluster, i);
+    stall_lock(&w->groups[i].lock);
+    now.first_partition = w->groups[i].first_partition;
+    now.n_partitions = w->groups[i].n_partitions;
+    pthread_mutex_unlock(&w->groups[i].lock);
     return now.n_partitions > 0 ? now : (struct backup_group){0};
 }
 
@@ -149,9 +149,9 @@ static int record_groups(struct backup *backup, struct error *error)
 {
     if (backup->server->cluster == NULL) return 0;
     if (backup->groups == NULL)
-        backup->groups = mem_alloc(MEM_OTHER, REPLICA_IDS_MAX * sizeof *backup->groups);
+        backup->groups = mem_alloc(MEM_OTHER, WAL_NODE_IDS_MAX * sizeof *backup->groups);
     if (backup->groups == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
-    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) backup->groups[i] = group_now(backup, i);
+    for (uint32_t i = 0; i < WAL_NODE_IDS_MAX; i++) backup->groups[i] = group_now(backup, i);
     return 0;
 }
 
@@ -164,7 +164,7 @@ static void reply_backup_groups(struct reply *reply, const struct backup *backup
     reply_text(reply, "groups");
     size_t header = reply_later(reply);
 
-    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) {
+    for (uint32_t i = 0; i < WAL_NODE_IDS_MAX; i++) {
         struct backup_group before = backup->groups[i], now = group_now(backup, i);
 
         if (before.index == 0 || now.index == 0 || now.n_partitions != before.n_partitions)
@@ -183,7 +183,7 @@ static void reply_backup_groups(struct reply *reply, const struct backup *backup
 
 static bool require_persistence(struct call *call)
 {
-    if (server_of(call)->replica != NULL) return true;
+    if (server_of(call)->wal_node != NULL) return true;
     call_error(call, "cannot back up: %s", wal_why_off(server_of(call)));
     return false;
 }
@@ -192,16 +192,16 @@ static bool require_persistence(struct call *call)
 static bool require_disk(struct call *call)
 {
     if (!require_persistence(call)) return false;
-    if (replica_disk_fault(server_of(call)->replica) != DISK_FAULT_STALLED) return true;
+    if (wal_node_disk_fault(server_of(call)->wal_node) != DISK_FAULT_STALLED) return true;
     call_error(call, "cannot back up: the disk is stalled. Use another node, or try again later");
     return false;
 }
 
 static void reply_pending(struct call *call)
 {
-    struct replica_status status;
+    struct wal_node_status status;
 
-    replica_status(server_of(call)->replica, &status);
+    wal_node_status(server_of(call)->wal_node, &status);
     reply_map(call->reply, 2);
     reply_pair_text(call->reply, "state", "pending");
     reply_pair_int(call->reply, "percent", status.snapshot_running ? status.snapshot_percent : 0);
@@ -239,7 +239,7 @@ static void reply_ready(struct call *call, const struct backup *backup)
  * set. */
 static int catch_up(struct backup *backup, struct error *error)
 {
-    const struct sequencer *sequencer = replica_sequencer(backup->server->replica);
+    const struct sequencer *sequencer = wal_node_sequencer(backup->server->wal_node);
     struct cluster *cluster = backup->server->cluster;
 
     if (backup->barrier == 0) {
@@ -255,13 +255,13 @@ static int catch_up(struct backup *backup, struct error *error)
                      BARRIER_MS / 1000);
 }
 
-/* next_snapshot() returns the value that replica_status.snapshots cannot reach without a snapshot
+/* next_snapshot() returns the value that wal_node_status.snapshots cannot reach without a snapshot
  * that is requested from now on. */
-static uint64_t next_snapshot(struct replica *replica)
+static uint64_t next_snapshot(struct wal_node *wal_node)
 {
-    struct replica_status status;
+    struct wal_node_status status;
 
-    replica_status(replica, &status);
+    wal_node_status(wal_node, &status);
     return status.snapshots + status.snapshot_running + 1;
 }
 
@@ -271,24 +271,24 @@ static uint64_t next_snapshot(struct replica *replica)
  * another client, because snapshots may follow each other without a pause. */
 static int advance(struct backup *backup, struct error *error)
 {
-    struct replica *replica = backup->server->replica;
+    struct wal_node *wal_node = backup->server->wal_node;
     bool is_member = backup->server->cluster != NULL;
-    struct replica_status status;
+    struct wal_node_status status;
     int rc;
 
     if (backup->sequence == 0) {
-        backup->started |= backup->wanted != 0 && next_snapshot(replica) > backup->wanted;
+        backup->started |= backup->wanted != 0 && next_snapshot(wal_node) > backup->wanted;
         if (!backup->started) {
             rc = is_member && !backup->is_partial ? catch_up(backup, error) : 0;
             if (rc == 0) rc = record_groups(backup, error);
             if (rc != 0) return rc;
-            backup->wanted = next_snapshot(replica);
-            rc = replica_snapshot_start(replica, error);
+            backup->wanted = next_snapshot(wal_node);
+            rc = wal_node_snapshot_start(wal_node, error);
             backup->started = rc == 0;
             return rc == 0 || rc == LOOM_E_BUSY ? LOOM_E_TIMEOUT : rc;
         }
-        replica_status(replica, &status);
-        rc = status.snapshots >= backup->wanted ? 0 : replica_snapshot_wait(replica, 0, error);
+        wal_node_status(wal_node, &status);
+        rc = status.snapshots >= backup->wanted ? 0 : wal_node_snapshot_wait(wal_node, 0, error);
         if (rc == LOOM_E_CANCELLED && ++backup->n_aborted < SNAPSHOTS_MAX) {
             backup->started = false;
             backup->wanted = 0;
@@ -296,8 +296,8 @@ static int advance(struct backup *backup, struct error *error)
         }
         if (rc != 0) return rc;
     }
-    return replica_snapshot_pin(replica, backup->owner, backup->sequence, BACKUP_LEASE_MS,
-                                &backup->sequence, error);
+    return wal_node_snapshot_pin(wal_node, backup->owner, backup->sequence, BACKUP_LEASE_MS,
+                                 &backup->sequence, error);
 }
 
 /* is_recorded() writes BEGIN to the audit log. If that fails, it replies with an error and returns
@@ -321,7 +321,7 @@ static void run_begin(struct call *call)
 {
     struct backups *backups = &wal_plugin_of(server_of(call))->backups;
     struct error error = {0};
-    struct backup_group groups[REPLICA_IDS_MAX];
+    struct backup_group groups[WAL_NODE_IDS_MAX];
     struct backup *backup, ready = {0};
     int rc = LOOM_E_LIMIT;
     bool partial = call->argc == 3 && slice_is(call->argv[2], "partial");
@@ -363,8 +363,8 @@ static bool may_read(struct call *call, const char *name)
         why = snapshot_is_of(name, backup->sequence) ? NULL : "this file is not part of the backup";
         backup->touched_ms = now_ms();
         if (why == NULL &&
-            replica_snapshot_pin(server_of(call)->replica, backup->owner, backup->sequence,
-                                 BACKUP_LEASE_MS, &backup->sequence, NULL) != 0) {
+            wal_node_snapshot_pin(server_of(call)->wal_node, backup->owner, backup->sequence,
+                                  BACKUP_LEASE_MS, &backup->sequence, NULL) != 0) {
             drop(backup);
             why = "the backup has expired: run LOOM.BACKUP BEGIN again";
         }

@@ -45,11 +45,12 @@ struct backup {
     uint64_t begun_ms;
     /* True once a snapshot has been started that includes every write acknowledged before BEGIN. */
     bool started;
-    uint64_t wanted; /* The value of replica_status.snapshots that implies such a snapshot, or 0. */
+    uint64_t
+        wanted; /* The value of wal_node_status.snapshots that implies such a snapshot, or 0. */
     uint32_t n_aborted; /* Number of its snapshots that were aborted. */
     uint64_t sequence;  /* Sequence number of the pinned snapshot, or 0 if it is not ready yet. */
     bool is_partial;
-    struct backup_group *groups; /* REPLICA_IDS_MAX elements, or NULL if none are offered. */
+    struct backup_group *groups; /* WAL_NODE_IDS_MAX elements, or NULL if none are offered. */
 };
 
 /* This is the table of backups in progress. Any I/O thread may use it. Backups are rare, so one

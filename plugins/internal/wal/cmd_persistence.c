@@ -11,9 +11,9 @@
 /* As in Redis, LASTSAVE returns the node's start time if no snapshot has been taken. */
 static void run_lastsave(struct call *call)
 {
-    struct replica_status status = {0};
+    struct wal_node_status status = {0};
 
-    if (server_of(call)->replica != NULL) replica_status(server_of(call)->replica, &status);
+    if (server_of(call)->wal_node != NULL) wal_node_status(server_of(call)->wal_node, &status);
     if (status.snapshot_last_ms == 0) status.snapshot_last_ms = server_of(call)->started_ms;
     reply_int(call->reply, (int64_t)(status.snapshot_last_ms / 1000));
 }
@@ -22,14 +22,14 @@ static void run_lastsave(struct call *call)
  * busy is the error text for the case that a snapshot is already in progress. */
 static bool begin_snapshot(struct call *call, const char *busy)
 {
-    struct replica *replica = server_of(call)->replica;
+    struct wal_node *wal_node = server_of(call)->wal_node;
     struct error error = {0};
 
-    if (replica == NULL) {
+    if (wal_node == NULL) {
         call_error(call, "cannot save: %s", wal_why_off(server_of(call)));
         return false;
     }
-    int rc = replica_snapshot_start_current(replica, &error);
+    int rc = wal_node_snapshot_start_current(wal_node, &error);
 
     if (rc == LOOM_E_BUSY) call_error(call, "%s", busy);
     else if (rc != 0) call_error(call, "%s", error.text[0] != '\0' ? error.text : error_name(rc));
@@ -72,10 +72,10 @@ static void on_poll(uv_timer_t *timer)
     struct saving *saving = timer->data;
     const struct server *server = saving->loop->server;
     bool stopping = LOAD_RELAXED(server->stopping);
-    struct replica_status status;
+    struct wal_node_status status;
     struct reply reply = {0};
 
-    replica_status(server->replica, &status);
+    wal_node_status(server->wal_node, &status);
     bool failed = status.snapshot_failures > saving->n_failed;
 
     bool is_stalled = status.disk_fault == DISK_FAULT_STALLED;
@@ -98,7 +98,7 @@ static void on_poll(uv_timer_t *timer)
 }
 
 /* wait_for() defers the reply to call until the snapshot that was just started has ended. */
-static void wait_for(struct call *call, const struct replica_status *before)
+static void wait_for(struct call *call, const struct wal_node_status *before)
 {
     struct saving *saving = mem_zalloc(MEM_CONN, sizeof *saving);
 
@@ -119,10 +119,10 @@ static void wait_for(struct call *call, const struct replica_status *before)
  * mistake the end of an earlier snapshot for its own. */
 static void run_save(struct call *call)
 {
-    struct replica_status status;
+    struct wal_node_status status;
 
     if (!begin_snapshot(call, "Background save already in progress")) return;
-    replica_status(server_of(call)->replica, &status);
+    wal_node_status(server_of(call)->wal_node, &status);
     if (!status.snapshot_running) { /* The snapshot has already ended and been counted. */
         if (status.snapshot_last_ok) status.snapshots--;
         else status.snapshot_failures--;

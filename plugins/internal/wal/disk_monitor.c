@@ -30,7 +30,7 @@ static void save_protection(struct server *server, struct disk_monitor *monitor)
 {
     bool is_protected = store_restore_phase(server->store) != RESTORE_OFF;
 
-    if (is_protected == monitor->is_protection_saved || !replica_ready(server->replica)) return;
+    if (is_protected == monitor->is_protection_saved || !wal_node_ready(server->wal_node)) return;
     int rc = disk_bounded_replace(wal_data_dir(server), PROTECTION_FILE, is_protected ? "" : NULL,
                                   0, SAVE_WAIT_MS);
 
@@ -43,12 +43,12 @@ static void on_observe(uv_timer_t *timer)
     struct disk_monitor *monitor = &wal_plugin_of(server)->disk_monitor;
     uint32_t timeout_ms = wal_config(server->config)->persistence.stall_timeout_ms;
     uint64_t now_ms = uv_now(&server->uv);
-    bool is_stalled = replica_watch_disk(server->replica, now_ms, timeout_ms);
+    bool is_stalled = wal_node_watch_disk(server->wal_node, now_ms, timeout_ms);
 
     if (!is_stalled) save_protection(server, monitor);
     if (now_ms >= monitor->next_probe_ms && !LOAD_RELAXED(server->stopping)) {
         monitor->next_probe_ms = now_ms + PROBE_MS;
-        replica_probe_disk(server->replica);
+        wal_node_probe_disk(server->wal_node);
     }
     if (is_stalled == monitor->is_stalled) return;
     monitor->is_stalled = is_stalled;

@@ -11,8 +11,8 @@
 
 static void check_sync_time(struct diagnosis *d)
 {
-    const struct replica *replica = d->server->replica;
-    const struct wal_stats *wal = replica != NULL ? replica_log_stats(replica) : NULL;
+    const struct wal_node *wal_node = d->server->wal_node;
+    const struct wal_stats *wal = wal_node != NULL ? wal_node_log_stats(wal_node) : NULL;
     struct histogram ns = {0};
 
     if (wal == NULL) return;
@@ -31,10 +31,10 @@ static void check_sync_time(struct diagnosis *d)
 
 static void check_snapshots(struct diagnosis *d)
 {
-    struct replica_status s;
+    struct wal_node_status s;
 
-    if (d->server->replica == NULL) return;
-    replica_status(d->server->replica, &s);
+    if (d->server->wal_node == NULL) return;
+    wal_node_status(d->server->wal_node, &s);
     if (s.snapshot_failures > 0 && !s.snapshot_last_ok)
         d->report(d, FINDING_BAD, NULL,
                   "snapshot failed: the WAL grows until a snapshot succeeds. See the log for the "

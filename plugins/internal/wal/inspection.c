@@ -22,36 +22,36 @@ struct inspection {
     struct call call;
     struct reply reply;
     uint64_t began_ms;
-    uint64_t n_rollbacks;            /* The number of rollbacks before the command ran. */
-    uint64_t marks[REPLICA_IDS_MAX]; /* The newest batch of each group after it ran. */
+    uint64_t n_rollbacks;             /* The number of rollbacks before the command ran. */
+    uint64_t marks[WAL_NODE_IDS_MAX]; /* The newest batch of each group after it ran. */
     struct loom_slice argv[];
 };
 
-static uint64_t count_rollbacks(const struct replica *r)
+static uint64_t count_rollbacks(const struct wal_node *w)
 {
     uint64_t n = 0;
 
-    DATA_GROUPS_EACH (i, r) n += __atomic_load_n(&r->groups[i].log.n_rollbacks, __ATOMIC_SEQ_CST);
+    DATA_GROUPS_EACH (i, w) n += __atomic_load_n(&w->groups[i].log.n_rollbacks, __ATOMIC_SEQ_CST);
     return n;
 }
 
 static void inspection_execute(struct inspection *in)
 {
-    const struct replica *r = in->loop->server->replica;
+    const struct wal_node *w = in->loop->server->wal_node;
 
-    in->n_rollbacks = count_rollbacks(r);
+    in->n_rollbacks = count_rollbacks(w);
     pending_reply_begin(&in->reply, in->session.proto);
     execute_call(&in->loop->executor, &in->call);
-    for (uint32_t i = 0; i < replica_ids_max(r); i++)
-        in->marks[i] = __atomic_load_n(&r->groups[i].log.marked, __ATOMIC_SEQ_CST);
+    for (uint32_t i = 0; i < wal_node_ids_max(w); i++)
+        in->marks[i] = __atomic_load_n(&w->groups[i].log.marked, __ATOMIC_SEQ_CST);
 }
 
 static bool inspection_is_resolved(const struct inspection *in)
 {
-    const struct replica *r = in->loop->server->replica;
+    const struct wal_node *w = in->loop->server->wal_node;
 
-    DATA_GROUPS_EACH (i, r)
-        if (in->marks[i] > __atomic_load_n(&r->groups[i].log.resolved, __ATOMIC_ACQUIRE))
+    DATA_GROUPS_EACH (i, w)
+        if (in->marks[i] > __atomic_load_n(&w->groups[i].log.resolved, __ATOMIC_ACQUIRE))
             return false;
     return true;
 }
@@ -59,7 +59,7 @@ static bool inspection_is_resolved(const struct inspection *in)
 static bool inspection_is_committed(const struct inspection *in)
 {
     return inspection_is_resolved(in) &&
-           in->n_rollbacks == count_rollbacks(in->loop->server->replica);
+           in->n_rollbacks == count_rollbacks(in->loop->server->wal_node);
 }
 
 static void inspection_free(struct inspection *in)

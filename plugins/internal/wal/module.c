@@ -41,9 +41,9 @@ static void on_fatal(void *arg, const struct error *error)
  * records the restore at the first start on the restored directory. */
 static void report_restore(struct server *server)
 {
-    struct replica_status status;
+    struct wal_node_status status;
 
-    replica_status(server->replica, &status);
+    wal_node_status(server->wal_node, &status);
     if (status.restored_ms == 0) return;
     audit_report(server, &(struct audit_event){AUDIT_BACKUP, .outcome = AUDIT_DONE},
                  "restore: %s holds a backup that was taken at %" PRIu64 " (unix ms)",
@@ -111,11 +111,11 @@ static int fit_to_volume(struct config *config, struct error *error)
     return rc != 0 ? rc : lower_default(config, "persistence.reserve", mib / 16, error);
 }
 
-static int open_replica(struct server *server, struct error *error)
+static int open_wal_node(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
     const struct wal_config *own = wal_config(config);
-    const struct replica_settings settings = {
+    const struct wal_node_settings settings = {
         .dir = own->persistence.dir,
         .disk = copy_watch_disk(),
         .watch_copies = true,
@@ -137,12 +137,12 @@ static int open_replica(struct server *server, struct error *error)
         .fatal = on_fatal,
         .arg = server};
 
-    return replica_open(&settings, server->store, &server->replica, error);
+    return wal_node_open(&settings, server->store, &server->wal_node, error);
 }
 
 static int wal_module_open(struct server *server, struct error *error)
 {
-    struct replica_status status;
+    struct wal_node_status status;
 
     pthread_mutex_init(&wal_plugin_of(server)->backups.lock, NULL);
     wal_plugin_of(server)->sync = wal_config(server->config)->persistence.sync;
@@ -151,11 +151,11 @@ static int wal_module_open(struct server *server, struct error *error)
     server->request_ops = &wal_request_ops;
     int rc = fit_to_volume(server->config, error);
 
-    if (rc == 0) rc = open_replica(server, error);
+    if (rc == 0) rc = open_wal_node(server, error);
     if (rc != 0) return rc;
     report_restore(server);
     /* The data directory decides the number of groups. */
-    replica_status(server->replica, &status);
+    wal_node_status(server->wal_node, &status);
     return config_correct(server->config, "cluster.groups", status.n_initial_groups, error);
 }
 
@@ -164,10 +164,10 @@ void wal_reconfigure(struct server *server)
     const struct wal_config *own = wal_config(server->config);
 
     STORE_RELAXED(wal_plugin_of(server)->sync, own->persistence.sync);
-    if (server->replica == NULL || !replica_ready(server->replica)) return;
-    replica_set_sync(server->replica, (enum wal_sync)own->persistence.sync,
-                     own->persistence.interval_ms);
-    replica_set_snapshot_entries(server->replica, own->snapshot.entries);
+    if (server->wal_node == NULL || !wal_node_ready(server->wal_node)) return;
+    wal_node_set_sync(server->wal_node, (enum wal_sync)own->persistence.sync,
+                      own->persistence.interval_ms);
+    wal_node_set_snapshot_entries(server->wal_node, own->snapshot.entries);
 }
 
 enum wal_sync wal_sync_policy(const struct server *server)
@@ -178,7 +178,7 @@ enum wal_sync wal_sync_policy(const struct server *server)
 static int wal_module_serve(struct server *server, struct error *error)
 {
     (void)error;
-    if (server->replica == NULL && server->config->storage_plugin == NULL)
+    if (server->wal_node == NULL && server->config->storage_plugin == NULL)
         LOG_INFO("persistence", "persistence is off (server.persistence_enabled = false): the data "
                                 "is in memory only and is lost when the process exits");
     config_lock(server->config);
@@ -191,24 +191,25 @@ static int wal_module_serve(struct server *server, struct error *error)
 
 static bool wal_is_in_use(const struct server *server)
 {
-    return server->replica != NULL && !wal_plugin_of(server)->recovery.running &&
-           replica_ready(server->replica);
+    return server->wal_node != NULL && !wal_plugin_of(server)->recovery.running &&
+           wal_node_ready(server->wal_node);
 }
 
 static void flush_wal(struct shutdown *s)
 {
-    struct replica *replica = s->server->replica;
+    struct wal_node *wal_node = s->server->wal_node;
     struct error error = {0};
     int rc;
 
     /* A failed snapshot does not stop the shutdown, because the WAL has all the data. */
     if (LOAD_RELAXED(s->server->stop_save)) {
-        rc = replica_snapshot_start(replica, &error);
-        if (rc == 0 || rc == LOOM_E_BUSY) rc = replica_snapshot_wait(replica, SNAPSHOT_MS, &error);
+        rc = wal_node_snapshot_start(wal_node, &error);
+        if (rc == 0 || rc == LOOM_E_BUSY)
+            rc = wal_node_snapshot_wait(wal_node, SNAPSHOT_MS, &error);
         if (rc != 0) LOG_ERROR("server", "SHUTDOWN SAVE failed to take a snapshot: %s", error.text);
         s->phase_failed = rc != 0;
     }
-    rc = replica_flush(replica, FLUSH_MS, &error);
+    rc = wal_node_flush(wal_node, FLUSH_MS, &error);
     if (rc == 0) shutdown_set_outcome(s, "all writes are on disk");
     else shutdown_set_outcome(s, "failed: %s", error.text);
     s->phase_failed |= rc != 0;
@@ -217,17 +218,17 @@ static void flush_wal(struct shutdown *s)
 static uint32_t begin_flush(struct shutdown *s)
 {
     if (wal_is_in_use(s->server)) shutdown_work(s, flush_wal);
-    else if (s->server->replica == NULL) shutdown_set_outcome(s, "skipped, persistence is off");
+    else if (s->server->wal_node == NULL) shutdown_set_outcome(s, "skipped, persistence is off");
     else shutdown_set_outcome(s, "skipped, recovery was not complete");
     return FLUSH_MS + 1000 + (LOAD_RELAXED(s->server->stop_save) ? SNAPSHOT_MS : 0);
 }
 
 static void stop_groups(struct shutdown *s)
 {
-    struct replica_status status;
+    struct wal_node_status status;
 
-    replica_status(s->server->replica, &status);
-    replica_stop(s->server->replica);
+    wal_node_status(s->server->wal_node, &status);
+    wal_node_stop(s->server->wal_node);
     shutdown_set_outcome(s, "stopped %u Raft group%s", status.n_groups,
                          status.n_groups == 1 ? "" : "s");
 }
@@ -235,7 +236,7 @@ static void stop_groups(struct shutdown *s)
 static uint32_t stop_replication(struct shutdown *s)
 {
     if (wal_is_in_use(s->server)) shutdown_work(s, stop_groups);
-    else if (s->server->replica != NULL)
+    else if (s->server->wal_node != NULL)
         shutdown_set_outcome(s, "skipped, the WAL was never in use");
     else shutdown_set_outcome(s, "this node is the only voter");
     return REPLICATION_MS;
@@ -258,15 +259,15 @@ static const struct shutdown_phase wal_shutdown_phases[] = {
 static void wal_module_halt(struct server *server)
 {
     disk_monitor_stop(server);
-    if (server->replica != NULL) replica_halt(server->replica);
+    if (server->wal_node != NULL) wal_node_halt(server->wal_node);
 }
 
 static void wal_module_close(struct server *server)
 {
     disk_monitor_stop(server);
     recovery_close(server);
-    if (server->replica != NULL) replica_close(server->replica);
-    server->replica = NULL;
+    if (server->wal_node != NULL) wal_node_close(server->wal_node);
+    server->wal_node = NULL;
 }
 
 const struct module wal_module = {

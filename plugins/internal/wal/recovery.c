@@ -16,15 +16,15 @@
 
 /* ---- progress -------------------------------------------------------------------------------- */
 
-const char *recovery_phase_name(enum replica_phase phase)
+const char *recovery_phase_name(enum wal_node_phase phase)
 {
     switch (phase) {
-    case REPLICA_OPENING: return "opening";
-    case REPLICA_LOADING: return "loading a snapshot";
-    case REPLICA_REPLAYING: return "replaying the log";
-    case REPLICA_READY: return "ready";
-    case REPLICA_FAILED: return "failed";
-    case REPLICA_CLOSED: return "closed";
+    case WAL_NODE_OPENING: return "opening";
+    case WAL_NODE_LOADING: return "loading a snapshot";
+    case WAL_NODE_REPLAYING: return "replaying the log";
+    case WAL_NODE_READY: return "ready";
+    case WAL_NODE_FAILED: return "failed";
+    case WAL_NODE_CLOSED: return "closed";
     }
     return "unknown";
 }
@@ -32,10 +32,10 @@ const char *recovery_phase_name(enum replica_phase phase)
 static void on_progress(uv_timer_t *timer)
 {
     struct recovery *r = timer->data;
-    struct replica_status status;
+    struct wal_node_status status;
     uint64_t now_ns = clock_monotonic_ns(), entries, ns = now_ns - r->seen_ns;
 
-    replica_status(r->server->replica, &status);
+    wal_node_status(r->server->wal_node, &status);
     entries = status.replayed_entries - r->seen_entries;
     r->seen_entries = status.replayed_entries;
     r->seen_ns = now_ns;
@@ -81,16 +81,16 @@ static void on_evicting(uv_timer_t *timer)
 static void report_recovered(struct recovery *r)
 {
     const struct server *server = r->server;
-    struct replica_status status;
+    struct wal_node_status status;
     struct partition_stats stats;
 
-    replica_status(server->replica, &status);
+    wal_node_status(server->wal_node, &status);
     store_stats(server->store, &stats);
     LOG_INFO("persistence",
              "recovery complete: %" PRIu64 " keys in %u Raft group%s, persistence.dir = %s",
              stats.n_items, status.n_groups, status.n_groups == 1 ? "" : "s",
              wal_config(server->config)->persistence.dir);
-    if (replica_lacks_keys(server->replica)) return; /* These keys are not the final ones. */
+    if (wal_node_lacks_keys(server->wal_node)) return; /* These keys are not the final ones. */
     if (status.excess[0] != '\0')
         LOG_WARN("persistence", "loaded data exceed a limit, so keys are evicted: %s",
                  status.excess);
@@ -105,7 +105,7 @@ static void *recover(void *arg)
 {
     struct recovery *r = arg;
 
-    r->rc = replica_recover(r->server->replica, &r->error);
+    r->rc = wal_node_recover(r->server->wal_node, &r->error);
     uv_async_send(&r->ended);
     return NULL;
 }
@@ -120,7 +120,7 @@ static void on_ended(uv_async_t *ended)
     r->running = false;
     uv_timer_stop(&r->progress);
     if (r->rc == 0) {
-        clock_file_resume(server, replica_newest_timestamp_ms(server->replica));
+        clock_file_resume(server, wal_node_newest_timestamp_ms(server->wal_node));
         report_recovered(r);
     }
     server_loaded(server, r->rc == 0 ? NULL : &r->error);
@@ -131,7 +131,7 @@ int recovery_begin(struct server *server, struct error *error)
     struct recovery *r = &wal_plugin_of(server)->recovery;
     int rc;
 
-    if (server->replica == NULL) return 0;
+    if (server->wal_node == NULL) return 0;
     rc = uv_async_init(&server->uv, &r->ended, on_ended);
     if (rc != 0)
         return error_set(error, LOOM_E_IO, "cannot start recovery: uv_async_init() failed: %s",
@@ -152,7 +152,7 @@ int recovery_begin(struct server *server, struct error *error)
 
 void recovery_cancel(struct server *server)
 {
-    if (wal_plugin_of(server)->recovery.running) replica_cancel(server->replica);
+    if (wal_plugin_of(server)->recovery.running) wal_node_cancel(server->wal_node);
 }
 
 void recovery_close(struct server *server)

@@ -16,7 +16,7 @@ static struct submit_queue *queue_open(struct loop *loop, struct error *error)
     const struct submit_queue_hooks hooks = {
         .wake = wake_loop, .done = on_request_done, .arg = loop};
 
-    return submit_queue_open(loop->server->replica, &loop->executor, &hooks, error);
+    return submit_queue_open(loop->server->wal_node, &loop->executor, &hooks, error);
 }
 
 static enum execute_action queue_propose(struct submit_queue *queue, struct call *call,

@@ -30,7 +30,7 @@ static enum execute_action standalone_propose(struct submit_queue *queue, struct
     char why[400];
 
     if (call->command->flags & COMMAND_WATCHES) return EXECUTE_NOW;
-    const char *refusal = writes ? replica_refusal(queue->replica, why, sizeof why) : NULL;
+    const char *refusal = writes ? wal_node_refusal(queue->wal_node, why, sizeof why) : NULL;
 
     if (refusal != NULL) return submit_queue_refuse(queue, call, refusal, ret);
     struct request *request = is_exec ? submit_queue_exec(queue, call, &groups)
@@ -73,7 +73,7 @@ static void append_batch(struct group *group, struct write_batch *batch)
                               .payload =
                                   slice_of(batch->effects.redo.at, batch->effects.redo.bytes)};
 
-    batch->position = wal_append_deferred(group->replica->log, &frame, 1);
+    batch->position = wal_append_deferred(group->wal_node->log, &frame, 1);
     batch->first_position = frame.position;
     if (batch->position == 0) batch->position = UINT64_MAX;
 }
@@ -107,7 +107,7 @@ static bool redo_oldest(struct group *group)
     const struct loom_slice payload = slice_of(batch->effects.redo.at, batch->effects.redo.bytes);
     struct error error;
 
-    if (batch->position > wal_stored_position(group->replica->log)) return false;
+    if (batch->position > wal_stored_position(group->wal_node->log)) return false;
     pthread_mutex_unlock(&group->lock);
     store_writer.is_muted = true;
     int rc =
@@ -117,7 +117,7 @@ static bool redo_oldest(struct group *group)
     stall_lock(&group->lock);
     if (rc != 0) {
         batch->position = UINT64_MAX;
-        replica_broken(group->replica, &error);
+        wal_node_broken(group->wal_node, &error);
     }
     batch->is_undone = rc != 0;
     return rc == 0;
@@ -167,7 +167,7 @@ static bool standalone_work(struct submit_queue *queue, struct group *group)
 
 static void standalone_advance(struct submit_queue *queue, struct group *group)
 {
-    uint64_t stored = wal_stored_position(group->replica->log);
+    uint64_t stored = wal_stored_position(group->wal_node->log);
 
     while (group->head != NULL && group->head->position <= stored) {
         if (group->head->is_undone) {
@@ -194,20 +194,20 @@ static bool standalone_settle(struct group *group, bool may_undo)
 {
     struct error error;
 
-    if (group->head == NULL || wal_accepts(group->replica->log)) return true;
+    if (group->head == NULL || wal_accepts(group->wal_node->log)) return true;
     if (!may_undo) return false;
     int rc = group_undo_batches(group);
 
     if (rc == 0 || rc == LOOM_E_STATE) return true;
     error_set(&error, rc, "cannot roll back writes for a snapshot: %s. Restart the node",
               error_name(rc));
-    replica_broken(group->replica, &error);
+    wal_node_broken(group->wal_node, &error);
     return false;
 }
 
 static uint64_t standalone_position(struct group *group, struct snapshot_group *ret)
 {
-    const struct replica *r = group->replica;
+    const struct wal_node *w = group->wal_node;
     const struct write_batch *left_out = group->head;
 
     while (left_out != NULL && !(left_out->is_undone && left_out->has_entry))
@@ -217,9 +217,9 @@ static uint64_t standalone_position(struct group *group, struct snapshot_group *
                                 .index = left_out != NULL ? left_out->index - 1 : group->last_index,
                                 .term = group->applied_term,
                                 .config_index = 1,
-                                .config = slice_of(r->config_payload, r->config_bytes),
+                                .config = slice_of(w->config_payload, w->config_bytes),
                                 .current_term = group->applied_term,
-                                .vote = r->self};
+                                .vote = w->self};
     return left_out != NULL ? left_out->first_position : UINT64_MAX;
 }
 

@@ -7,7 +7,7 @@
 
 /* ---- Redis-compatible fields ----------------------------------------------------------------- */
 
-static void loading_stats(struct statistics_reader *f, const struct replica_status *s)
+static void loading_stats(struct statistics_reader *f, const struct wal_node_status *s)
 {
     uint64_t left_bytes = s->all_bytes > s->done_bytes ? s->all_bytes - s->done_bytes : 0;
     double spent_s = (double)server_uptime_ms(f->server) / 1000;
@@ -24,10 +24,11 @@ static void loading_stats(struct statistics_reader *f, const struct replica_stat
         statistics_problem(f, PROBLEM_REMOVED, "recovery is stuck: no progress for five minutes");
 }
 
-static void redis_stats(struct statistics_reader *f, const struct replica_status *s,
+static void redis_stats(struct statistics_reader *f, const struct wal_node_status *s,
                         const struct wal_stats *wal)
 {
-    bool persistent = f->server->replica != NULL, loading = persistent && s->phase < REPLICA_READY;
+    bool persistent = f->server->wal_node != NULL,
+         loading = persistent && s->phase < WAL_NODE_READY;
     bool saved = s->snapshot_last_ms != 0;
     const char *outcome =
         s->snapshot_last_ok || s->snapshots + s->snapshot_failures == 0 ? "ok" : "err";
@@ -66,7 +67,7 @@ static void redis_stats(struct statistics_reader *f, const struct replica_status
 
 /* ---- LoomCache fields ------------------------------------------------------------------------ */
 
-static void report_disk_fault(struct statistics_reader *f, const struct replica_status *s)
+static void report_disk_fault(struct statistics_reader *f, const struct wal_node_status *s)
 {
     static const char *const states[] = {"ok", "full", "stalled"};
     bool is_stalled = s->disk_fault == DISK_FAULT_STALLED;
@@ -89,7 +90,7 @@ static void report_disk_fault(struct statistics_reader *f, const struct replica_
                            *s->refusal ? s->refusal : "writes are refused: the disk is full");
 }
 
-static void report_wal_stats(struct statistics_reader *f, const struct replica_status *s,
+static void report_wal_stats(struct statistics_reader *f, const struct wal_node_status *s,
                              const struct wal_stats *wal)
 {
     static const char *const syncs[] = {"always", "interval", "never"};
@@ -126,7 +127,7 @@ static void report_wal_stats(struct statistics_reader *f, const struct replica_s
     STATISTIC(f, "wal_batch_entries_p99", histogram_quantile(&wal->batch_frames, 0.99));
 }
 
-static void report_snapshot_stats(struct statistics_reader *f, const struct replica_status *s)
+static void report_snapshot_stats(struct statistics_reader *f, const struct wal_node_status *s)
 {
     uint64_t now_ms = clock_unix_ms(), at_ms = s->snapshot_last_ms;
     bool none = at_ms == 0;
@@ -163,7 +164,7 @@ static void report_snapshot_stats(struct statistics_reader *f, const struct repl
               COUNTER("loomcache_snapshot_failures_total", "Snapshots that failed."));
 }
 
-static void report_batch_stats(struct statistics_reader *f, const struct replica_status *s)
+static void report_batch_stats(struct statistics_reader *f, const struct wal_node_status *s)
 {
     STATISTIC(f, "rolled_back_batches", s->n_undone,
               COUNTER("loomcache_rolled_back_batches_total",
@@ -175,14 +176,14 @@ static void report_batch_stats(struct statistics_reader *f, const struct replica
                 "Reads that saw an uncommitted write, and whose reply waited for its commit."));
 }
 
-static void report_group_stats(struct statistics_reader *f, const struct replica_status *status)
+static void report_group_stats(struct statistics_reader *f, const struct wal_node_status *status)
 {
     STATISTICS_EACH (f, i, status->n_groups) {
         uint32_t id = i + (i >= status->n_initial_groups); /* See state/group_map.h. */
-        struct replica_group_status group = {0};
+        struct wal_node_group_status group = {0};
         char number[12];
 
-        if (!f->describing) replica_group_status(f->server->replica, id, &group);
+        if (!f->describing) wal_node_group_status(f->server->wal_node, id, &group);
         snprintf(number, sizeof number, "%u", id);
         STATISTIC(f, NULL, group.term, LABELS("group", number),
                   GAUGE("loomcache_raft_term", "Current term of each Raft group."));
@@ -195,19 +196,19 @@ static void report_group_stats(struct statistics_reader *f, const struct replica
 static void report_persistence_stats(struct statistics_reader *f)
 {
     static const struct wal_stats blank_stats;
-    const struct replica *replica = f->server->replica;
+    const struct wal_node *wal_node = f->server->wal_node;
     const struct wal_stats *wal = f->describing ? &blank_stats : NULL;
-    struct replica_status s = {0};
+    struct wal_node_status s = {0};
 
-    if (replica != NULL) {
-        replica_status(replica, &s);
-        wal = replica_log_stats(replica);
+    if (wal_node != NULL) {
+        wal_node_status(wal_node, &s);
+        wal = wal_node_log_stats(wal_node);
     }
-    bool ready = s.phase == REPLICA_READY;
+    bool ready = s.phase == WAL_NODE_READY;
 
     redis_stats(f, &s, wal);
-    if (!statistics_if(f, replica != NULL)) return;
-    if (s.phase <= REPLICA_READY) f->loaded_percent = (int)s.percent;
+    if (!statistics_if(f, wal_node != NULL)) return;
+    if (s.phase <= WAL_NODE_READY) f->loaded_percent = (int)s.percent;
     statistics_line(f, "persistence_dir:%s", wal_data_dir(f->server));
     statistics_line(f, "persistence_phase:%s", recovery_phase_name(s.phase));
     report_wal_stats(f, &s, wal);

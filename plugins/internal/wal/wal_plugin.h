@@ -1,5 +1,5 @@
 /* This header declares the state and the functions that the files of the wal plugin share. On an
- * in-memory node server->replica is NULL, and the plugin only reports that persistence is off.
+ * in-memory node server->wal_node is NULL, and the plugin only reports that persistence is off.
  *
  * Thread: the control thread, unless stated otherwise. */
 #ifndef PLUGINS_INTERNAL_WAL_WAL_PLUGIN_H
@@ -9,7 +9,7 @@
 #include "plugins/internal/doctor/api.h"
 #include "plugins/internal/wal/cmd_backup.h"
 #include "plugins/internal/wal/options.h"
-#include "plugins/internal/wal/replica.h"
+#include "plugins/internal/wal/wal_node.h"
 
 struct recovery {
     struct server *server; /* NULL if recovery was never started. */
@@ -64,9 +64,9 @@ void recovery_close(struct server *server);
 bool recovery_is_stuck(const struct server *server);
 /* recovery_phase_name() returns a readable name such as "opening" or "loading a snapshot".
  * Thread: any. */
-const char *recovery_phase_name(enum replica_phase phase);
+const char *recovery_phase_name(enum wal_node_phase phase);
 
-/* disk_monitor_start() starts to watch the disk of server->replica. disk_monitor_stop() may be
+/* disk_monitor_start() starts to watch the disk of server->wal_node. disk_monitor_stop() may be
  * called even if the monitor was never started. */
 void disk_monitor_start(struct server *server);
 void disk_monitor_stop(struct server *server);

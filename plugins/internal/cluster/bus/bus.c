@@ -360,13 +360,13 @@ int bus_attach(struct bus *bus, struct cluster *cluster, struct error *error)
     int rc;
 
     bus->cluster = cluster;
-    if (server == NULL || server->replica == NULL) return 0; /* Cache mode needs no queue here. */
+    if (server == NULL || server->wal_node == NULL) return 0; /* Cache mode needs no queue here. */
     rc = executor_open(&bus->executor, server->store, error);
     if (rc != 0) return rc;
     bus->executor.owner = server;
     bus->executor.hooks.refused = login_script_refused;
     bus->executor.hooks.clock_skew_s = timekeeping_skew_s;
-    bus->queue = submit_queue_open(server->replica, &bus->executor, &hooks, error);
+    bus->queue = submit_queue_open(server->wal_node, &bus->executor, &hooks, error);
     if (bus->queue != NULL) return 0;
     executor_close(&bus->executor);
     return error->code;

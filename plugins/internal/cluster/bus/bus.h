@@ -55,7 +55,7 @@ struct bus_calls {
 extern const struct bus_calls bus_calls_cluster, bus_calls_cache;
 
 struct bus_settings {
-    /* Supplies the replica and the store for the submit queue. Tests pass NULL to run without a
+    /* Supplies the WAL node and the store for the submit queue. Tests pass NULL to run without a
      * queue. */
     struct server *server;
     const char *bind;          /* Listen addresses, in the format of config_addresses(). */
@@ -106,7 +106,7 @@ const struct bus_stats *bus_stats(const struct bus *bus);
 void bus_stop(struct bus *bus);
 bool bus_ended(struct bus *bus);
 /* bus_close() stops the bus if necessary and frees it. Call it after cluster_close() and before
- * replica_close(). It accepts NULL. */
+ * wal_node_close(). It accepts NULL. */
 void bus_close(struct bus *bus);
 
 #endif

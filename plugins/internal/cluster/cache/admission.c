@@ -119,12 +119,12 @@ static bool all_agree(const struct cache_mode *cache, uint64_t now_ms, char *awa
 /* try_to_form() runs while all nodes agree. They take turns by id, so that one table is usual. */
 static void try_to_form(struct cache_mode *cache, uint64_t now_ms, char *awaited, size_t capacity)
 {
-    bool has_scale = scale_includes(&cache->scale, cache->replica->node_id);
+    bool has_scale = scale_includes(&cache->scale, cache->wal_node->node_id);
     uint32_t n_needed = has_scale ? cache->scale.count : cache->cluster->settings.expect;
     uint32_t n_alive = cache_count_nodes(cache, 0, now_ms), rank = 0;
 
     for (uint32_t i = 0; i < CACHE_SELF; i++)
-        rank += cache->nodes[i].id < cache->replica->self && cache_node_has(cache, i, 0, now_ms);
+        rank += cache->nodes[i].id < cache->wal_node->self && cache_node_has(cache, i, 0, now_ms);
     if (cache->table.n_voters > 0 &&
         cache->table.voters_id == cache_bootstrap_id(cache, &cache->table, now_ms)) {
         if (!(cache->nodes[CACHE_SELF].flags & CACHE_ADMITTED)) admit_self(cache, now_ms);

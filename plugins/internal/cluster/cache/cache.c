@@ -17,7 +17,7 @@ int cache_mode_open(struct store *store, const char *name, struct cache_mode **r
 {
     struct cache_mode *cache = mem_zalloc(MEM_OTHER, sizeof *cache);
     uint32_t n = store_n_partitions(store);
-    const struct replica_settings settings = {.node_id = name, .n_groups = n};
+    const struct wal_node_settings settings = {.node_id = name, .n_groups = n};
 
     if (cache != NULL) cache->leases = mem_zalloc(MEM_OTHER, (n + 1) * sizeof *cache->leases);
     if (cache == NULL || cache->leases == NULL) {
@@ -29,7 +29,7 @@ int cache_mode_open(struct store *store, const char *name, struct cache_mode **r
     pthread_mutex_init(&cache->lock, NULL);
     pthread_mutex_init(&cache->metadata.lock, NULL);
     strcpy(cache->problem, "this node has not started yet");
-    int rc = replica_open_in_memory(&settings, store, &cache->replica, error);
+    int rc = wal_node_open_in_memory(&settings, store, &cache->wal_node, error);
 
     if (rc != 0) {
         cache_mode_close(cache);
@@ -43,16 +43,16 @@ int cache_attach(struct cache_mode *cache, const struct cluster_settings *settin
                  struct cluster **ret, struct error *error)
 {
     struct cache_node *self = &cache->nodes[CACHE_SELF];
-    int rc = cluster_open(cache->replica, settings, &cache->cluster, error);
+    int rc = cluster_open(cache->wal_node, settings, &cache->cluster, error);
 
     if (rc != 0) return rc;
     cache->sequencer = sequencer_cache;
     cache->sequencer.part_done = sequencer_replicated.part_done;
-    cache->replica->sequencer = &cache->sequencer;
+    cache->wal_node->sequencer = &cache->sequencer;
     cache->cluster->cache = cache;
     cache->cluster->view_ops = &cache_view_ops;
     cache->lease_ms = settings->cache_lease_ms;
-    self->id = cache->replica->self;
+    self->id = cache->wal_node->self;
     while (self->process == 0) random_entropy(&self->process, sizeof self->process);
     random_entropy(&cache->last_series, sizeof cache->last_series);
     cache->last_series >>= 1;
@@ -64,8 +64,8 @@ void cache_mode_close(struct cache_mode *cache)
 {
     if (cache == NULL) return;
     cluster_close(cache->cluster);
-    replica_close(cache->replica);
-    for (uint32_t i = 0; i < REPLICA_QUEUES_MAX; i++) mem_free(MEM_OTHER, cache->queues[i]);
+    wal_node_close(cache->wal_node);
+    for (uint32_t i = 0; i < WAL_NODE_QUEUES_MAX; i++) mem_free(MEM_OTHER, cache->queues[i]);
     blob_drop(cache->metadata.encoded);
     pthread_mutex_destroy(&cache->metadata.lock);
     pthread_mutex_destroy(&cache->lock);
@@ -137,7 +137,7 @@ static void run_cache_timers(struct cache_mode *cache, uint64_t now_ms)
 
 static bool any_queue_retries(const struct cache_mode *cache)
 {
-    for (uint32_t i = 0; i < cache->replica->n_queues; i++)
+    for (uint32_t i = 0; i < cache->wal_node->n_queues; i++)
         if (LOAD_RELAXED(cache->queues[i]->needs_retry)) return true;
     return false;
 }
@@ -259,11 +259,11 @@ int cache_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t channe
     struct cache_mode *cache = cache_of(c);
     struct peer *peer = &c->peers[index];
     struct unpack u = unpack_of(payload);
-    uint32_t n_queues = cache->replica->n_queues;
+    uint32_t n_queues = cache->wal_node->n_queues;
     uint32_t thread =
         (uint32_t)channel - (kind == LINK_REPLY ? LINK_CHANNEL_REPLY : LINK_CHANNEL_FORWARD);
     const struct cache_message head = {
-        .peer = index, .kind = kind, .channel = channel, .epoch = peer->epoch};
+        .peer = index, .kind = kind, .channel = channel, .connection_id = peer->connection_id};
 
     /* The proof of cluster.secret is the only valid frame until the peer is linked. */
     if (!peer_is_linked(peer) || hello_is_proof(kind, payload))
@@ -274,7 +274,7 @@ int cache_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t channe
                          "memory or the send queue");
     if (kind == LINK_BOOTSTRAP && addresses_receive(c, peer, u)) return 0;
     if (kind == LINK_BROADCAST) return cluster_receive_broadcast(c, channel, payload, error);
-    if (kind == LINK_FORWARD && thread < REPLICA_QUEUES_MAX)
+    if (kind == LINK_FORWARD && thread < WAL_NODE_QUEUES_MAX)
         return pass_to_queue(cache->queues[(index + thread) % n_queues], &head, payload, error);
     if (kind == LINK_REPLY && thread < n_queues)
         return pass_to_queue(cache->queues[thread], &head, payload, error);

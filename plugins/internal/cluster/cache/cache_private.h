@@ -182,8 +182,8 @@ struct cache_message {
     uint32_t peer;
     uint8_t kind;
     uint16_t channel;
-    uint64_t epoch;   /* The connection on which the commands arrived. */
-    uint64_t wait_id; /* For a held reply: the position of the store's fence to wait for. */
+    uint64_t connection_id; /* The connection on which the commands arrived. */
+    uint64_t wait_id;       /* For a held reply: the position of the store's fence to wait for. */
     size_t bytes;
     char at[];
 };
@@ -195,7 +195,7 @@ struct cache_queue {
     /* A group has at most one batch in flight, so a refused batch cannot be overtaken. */
     struct cache_stream {
         struct request_list waiting, sent;
-        uint64_t batch, epoch, sent_ms, retry_ms, checked_ms;
+        uint64_t batch, connection_id, sent_ms, retry_ms, checked_ms;
         /* The likely size of the next reply if it is a write's, and the end of a wait for that. */
         uint64_t expected_reply_bytes, reply_wait_until_ms;
         uint32_t peer;
@@ -217,11 +217,11 @@ struct cache_queue {
 };
 
 struct cache_mode {
-    struct replica *replica;
+    struct wal_node *wal_node;
     struct cluster *cluster;
     struct sequencer sequencer;
     uint32_t n_groups, lease_ms;
-    struct cache_queue *queues[REPLICA_QUEUES_MAX];
+    struct cache_queue *queues[WAL_NODE_QUEUES_MAX];
     struct cache_metadata metadata;
     /* For each group, the time until which its partition may be used (atomic). */
     uint64_t usable_until_ms[CACHE_GROUPS_MAX];

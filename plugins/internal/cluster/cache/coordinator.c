@@ -25,7 +25,7 @@ static void describe_member_node(const struct cache_mode *cache, uint32_t node,
 
     *ret = (struct cache_member){
         .id = cache->nodes[node].id, .is_voter = ret->is_voter, .is_suspended = ret->is_suspended};
-    snprintf(ret->name, sizeof ret->name, "%s", peer ? peer->name : c->replica->node_id);
+    snprintf(ret->name, sizeof ret->name, "%s", peer ? peer->name : c->wal_node->node_id);
     snprintf(ret->host, sizeof ret->host, "%s", peer ? peer->host : c->settings.host);
     ret->peer_port = peer ? peer->peer_port : c->settings.peer_port;
     ret->client_port = peer ? peer->client_port : c->settings.client_port;
@@ -412,7 +412,7 @@ static void campaign(struct cache_mode *cache, uint64_t now_ms)
     if (cache->routes[cache->n_groups].generation != 0 && cache->vacant_ms < now_ms)
         cache->vacant_ms = now_ms + 1;
     for (uint32_t i = 0; i < CACHE_SELF; i++)
-        if (cache->nodes[i].id < cache->replica->self && is_candidate(cache, i, now_ms))
+        if (cache->nodes[i].id < cache->wal_node->self && is_candidate(cache, i, now_ms))
             delay_ms += cache->lease_ms / 2;
     if (cache->routes[cache->n_groups].generation != 0 || now_ms < cache->vacant_ms + delay_ms)
         return;

@@ -44,7 +44,7 @@ static bool is_message_full(const struct cache_queue *q, size_t bytes)
 {
     return bytes >= MEM_STEP_BYTES &&
            bytes >=
-               headroom_part(4 * q->cache->n_groups * LOAD_RELAXED(q->queue->replica->n_queues), 0,
+               headroom_part(4 * q->cache->n_groups * LOAD_RELAXED(q->queue->wal_node->n_queues), 0,
                              CACHE_MESSAGE_BYTES);
 }
 
@@ -90,7 +90,7 @@ static uint32_t add_batch(struct cache_queue *q, uint32_t group)
     cache_put(&q->out, 0, 4);
     while (s->waiting.first != NULL && !is_message_full(q, q->records.bytes)) {
         if (s->waiting.first->bytes > MEM_LARGE_BYTES &&
-            write_must_wait(&q->queue->write_wait, q->queue->replica->store, s->waiting.first,
+            write_must_wait(&q->queue->write_wait, q->queue->wal_node->store, s->waiting.first,
                             q->queue->now_ms))
             break;
         if (n > 0 && !request_can_be_sent(s->waiting.first)) break;
@@ -122,7 +122,8 @@ static void send_batches(struct cache_queue *q, struct peer *peer, struct group_
                          uint64_t now_ms)
 {
     const struct cache_metadata *metadata = &q->cache->metadata;
-    uint64_t epoch = __atomic_load_n(&peer->epoch, __ATOMIC_ACQUIRE), n_requests = 0;
+    uint64_t connection_id = __atomic_load_n(&peer->connection_id, __ATOMIC_ACQUIRE),
+             n_requests = 0;
     uint64_t own = LOAD_RELAXED(metadata->version), seen = LOAD_RELAXED(metadata->awaited_version);
     uint32_t n = q->cache->n_groups;
     struct group_set added = {{0}};
@@ -134,7 +135,7 @@ static void send_batches(struct cache_queue *q, struct peer *peer, struct group_
          i = group_set_next(groups, i + 1)) {
         if (q->routes[i].node != peer->index) continue;
         q->streams[i].peer = peer->index;
-        q->streams[i].epoch = epoch;
+        q->streams[i].connection_id = connection_id;
         q->streams[i].sent_ms = now_ms;
         n_requests += add_batch(q, i);
         group_set_remove(groups, i);
@@ -298,7 +299,8 @@ void cache_recall(struct cache_queue *q)
     for (uint32_t i = group_set_next(&q->sent, 0); i < n; i = group_set_next(&q->sent, i + 1)) {
         const struct peer *peer = &q->cache->cluster->peers[q->streams[i].peer];
 
-        if (!peer_is_linked(peer) || LOAD_RELAXED(peer->epoch) != q->streams[i].epoch)
+        if (!peer_is_linked(peer) ||
+            LOAD_RELAXED(peer->connection_id) != q->streams[i].connection_id)
             recall_batch(q, i);
     }
 }
@@ -355,7 +357,7 @@ static bool read_request(struct intake *t, struct request *ret)
         return true;
     }
     if (record.kind != RECORD_EXEC) return false;
-    struct call call = {.store = queue->replica->store, .session = &queue->session};
+    struct call call = {.store = queue->wal_node->store, .session = &queue->session};
     int rc = transaction_decode(&t->records, &record, &call, &ret->transaction, &t->error);
 
     if (rc == 0) ret->command = command_find(exec[0]);
@@ -388,7 +390,7 @@ static struct batch_head read_batch_head(struct unpack *u)
  * the reads overlap. It returns false if all values are known to be in memory. */
 static bool start_fetches(struct cache_queue *q, struct unpack batches, struct loom_slice records)
 {
-    struct store *store = q->queue->replica->store;
+    struct store *store = q->queue->wal_node->store;
     struct intake t = {.q = q, .batches = batches};
     bool is_valid = true, may_miss = false;
 
@@ -412,7 +414,7 @@ static bool start_fetches(struct cache_queue *q, struct unpack batches, struct l
 static void await_values(const struct submit_queue *queue, const struct request *request)
 {
     struct request of_peer = *request;
-    struct store *store = queue->replica->store;
+    struct store *store = queue->wal_node->store;
 
     /* No fetch starts during a write backlog, and none ends on a hung disk. Waiting would delay
      * this thread once for every command. */
@@ -494,7 +496,7 @@ static void send_results(struct cache_queue *q, const struct cache_message *to,
     struct peer *peer = &q->cache->cluster->peers[to->peer];
     uint16_t channel = (uint16_t)(to->channel - LINK_CHANNEL_FORWARD + LINK_CHANNEL_REPLY);
 
-    if (LOAD_RELAXED(peer->epoch) != to->epoch || !peer_is_linked(peer)) return;
+    if (LOAD_RELAXED(peer->connection_id) != to->connection_id || !peer_is_linked(peer)) return;
     if (!peer_send(peer, LINK_REPLY, channel, &bytes, 1)) drop_connection(q, to->peer);
     cluster_wake(q->cache->cluster);
 }
@@ -518,7 +520,7 @@ static void hold_results(struct cache_queue *q, const struct cache_message *to, 
 
 void cache_send_held(struct cache_queue *q)
 {
-    const struct fence *fence = store_fence(q->queue->replica->store);
+    const struct fence *fence = store_fence(q->queue->wal_node->store);
 
     /* The flag is set before the check, so that this thread is woken when the fence advances. */
     if (q->held != NULL) STORE_SEQ_CST(q->cache->cluster->fenced, true);
@@ -568,19 +570,20 @@ void cache_serve(struct cache_queue *q, const struct cache_message *message)
     uint64_t now_ms = clock_boot_ms();
 
     /* The sender has given these commands up, and its clients may have sent newer writes. */
-    if (LOAD_RELAXED(peer->epoch) != message->epoch || !peer_is_linked(peer)) return;
+    if (LOAD_RELAXED(peer->connection_id) != message->connection_id || !peer_is_linked(peer))
+        return;
     cache_await_metadata(q->cache, unpack_u64(&u));
     t.batches = unpack_of(unpack_slice(&u, unpack_u32(&u)));
     const struct loom_slice records = unpack_rest(&u);
 
     t.awaits_values =
-        store_has_tier(q->queue->replica->store) && start_fetches(q, t.batches, records);
+        store_has_tier(q->queue->wal_node->store) && start_fetches(q, t.batches, records);
     record_read_begin(&t.records, records);
     reply_begin(&q->out, 2, 0);
     cache_put(&q->out, 0, 8);
     while (!u.bad && unpack_left(&t.batches) > 0) u.bad = !serve_batch(&t, now_ms);
     record_reader_free(&t.records);
-    uint64_t wait_id = t.has_written ? fence_wait_id(store_fence(q->queue->replica->store)) : 0;
+    uint64_t wait_id = t.has_written ? fence_wait_id(store_fence(q->queue->wal_node->store)) : 0;
 
     if (u.bad || q->out.failed) {
         drop_connection(q, message->peer);

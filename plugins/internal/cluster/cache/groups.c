@@ -38,7 +38,7 @@ void cache_publish_lease(struct cache_mode *cache, uint32_t index)
 
 static void clear_group(struct cache_mode *cache, uint32_t index, uint64_t unix_ms)
 {
-    struct partition *p = store_partition(cache->replica->store, index);
+    struct partition *p = store_partition(cache->wal_node->store, index);
     uint64_t term;
 
     random_entropy(&term, sizeof term);
@@ -114,7 +114,7 @@ bool cache_execute(struct submit_queue *queue, uint32_t group, struct request *r
     struct cache_mode *cache = cache_queue_of(queue)->cache;
     struct transaction *t = request->transaction;
     bool uses_metadata = (t != NULL ? t->flags : request->command->flags) & COMMAND_SCRIPT;
-    const char *busy = cache_await_partition(store_partition(cache->replica->store, group));
+    const char *busy = cache_await_partition(store_partition(cache->wal_node->store, group));
 
     if (busy != NULL) {
         reply_begin(&queue->reply, request->proto, 0);
@@ -122,14 +122,14 @@ bool cache_execute(struct submit_queue *queue, uint32_t group, struct request *r
         return true;
     }
     if (write_may_have_to_wait(&queue->write_wait, request) &&
-        write_must_wait(&queue->write_wait, cache->replica->store, request, queue->now_ms))
+        write_must_wait(&queue->write_wait, cache->wal_node->store, request, queue->now_ms))
         return false;
     /* A series of SCRIPT LOAD must not wait in every group for the copy of each new version. */
     if (uses_metadata && group != 0)
         uses_metadata = strcmp(request->command->name, "script|load") != 0;
     if (uses_metadata && !cache_install_metadata(cache, group, queue->now_ms)) return false;
     if (t != NULL)
-        reject_other_versions(store_partition(cache->replica->store, group), t, queue->now_ms);
+        reject_other_versions(store_partition(cache->wal_node->store, group), t, queue->now_ms);
     request->first_partition = group;
     request->n_partitions = 1;
     if (uses_metadata && group == 0 && cache_may_change_metadata(request->command))

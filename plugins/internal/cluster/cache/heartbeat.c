@@ -222,7 +222,7 @@ bool cache_receive_heartbeat(struct cache_mode *cache, struct peer *peer, struct
     record_sender(cache, peer, &h, now_ms);
     fitness_receive(cache->cluster, peer, unpack_left(u) >= 8 ? unpack_u64(u) : 0);
     STORE_RELAXED(peer->is_exiting, (h.flags & CACHE_STOPPING) != 0);
-    if (peer->id < cache->replica->self && now_ms >= node->replied_ms + INTERVAL_ASKING_MS) {
+    if (peer->id < cache->wal_node->self && now_ms >= node->replied_ms + INTERVAL_ASKING_MS) {
         node->replied_ms = now_ms;
         cache->owes_heartbeat = node->is_due = true;
     }

@@ -121,7 +121,7 @@ static bool has_same_libraries(const struct metadata *metadata, struct blob *enc
 bool cache_install_metadata(struct cache_mode *cache, uint32_t group, uint64_t unix_ms)
 {
     struct cache_metadata *all = &cache->metadata;
-    struct partition *p = store_partition(cache->replica->store, group);
+    struct partition *p = store_partition(cache->wal_node->store, group);
     uint64_t version = LOAD_RELAXED(all->version);
     int rc = 0;
 
@@ -203,7 +203,7 @@ static struct blob *encode_shared(const struct metadata *metadata)
 
 uint64_t cache_metadata_sum(struct cache_mode *cache, uint64_t unix_ms)
 {
-    struct partition *p = store_partition(cache->replica->store, 0);
+    struct partition *p = store_partition(cache->wal_node->store, 0);
 
     partition_lock(p, unix_ms);
     uint64_t sum = p->metadata->sum;
@@ -215,7 +215,7 @@ uint64_t cache_metadata_sum(struct cache_mode *cache, uint64_t unix_ms)
 int cache_publish_metadata(struct cache_mode *cache, uint64_t unix_ms)
 {
     struct cache_metadata *all = &cache->metadata;
-    struct partition *p = store_partition(cache->replica->store, 0);
+    struct partition *p = store_partition(cache->wal_node->store, 0);
 
     partition_lock(p, unix_ms);
     struct blob *encoded = encode_shared(p->metadata);

@@ -74,7 +74,7 @@ static bool run_on_node(struct cache_queue *q, struct request *request)
     const char *error = NULL;
 
     for (uint32_t i = 0; error == NULL && i < q->cache->n_groups; i++)
-        error = cache_await_partition(store_partition(queue->replica->store, i));
+        error = cache_await_partition(store_partition(queue->wal_node->store, i));
     if (error == NULL && !find_owned(q, &owned, &scope.metadata_partition)) return false;
     if (error == NULL && scope.metadata_partition >= q->cache->n_groups)
         error =

@@ -33,7 +33,7 @@ void cache_read_discovery(struct cache_mode *cache)
     uint32_t expect = c->settings.expect, n = targets_n_discovered(c), n_listed_voters = 0;
 
     cache->scale = scale_of(c);
-    if (scale_includes(&cache->scale, cache->replica->node_id) && cache->scale.count < expect)
+    if (scale_includes(&cache->scale, cache->wal_node->node_id) && cache->scale.count < expect)
         expect = cache->scale.count;
     cache->n_expected = n > expect ? n : expect;
     for (const struct cache_member *m = table->members; m < table->members + table->n_members; m++)
@@ -43,8 +43,8 @@ void cache_read_discovery(struct cache_mode *cache)
 
 void cache_wake_queues(struct cache_mode *cache)
 {
-    for (uint32_t i = 0; i < cache->replica->n_queues; i++)
-        submit_queue_wake_worker(cache->replica->queues[i]);
+    for (uint32_t i = 0; i < cache->wal_node->n_queues; i++)
+        submit_queue_wake_worker(cache->wal_node->queues[i]);
 }
 
 void cache_set_route(struct cache_mode *cache, uint32_t group, uint32_t node, uint64_t generation)

@@ -116,14 +116,14 @@ static void cache_submit(struct submit_queue *queue, struct group *group,
 
 static bool cache_owns(const struct group *group)
 {
-    return cache_may_use(cache_of(group->replica->cluster), group->index, clock_boot_ms());
+    return cache_may_use(cache_of(group->wal_node->cluster), group->index, clock_boot_ms());
 }
 
 /* cache_has_keys() chooses the groups for the KEYS of a cluster client. It must not depend on
  * the lease, because a lease that has expired may resume with its keys. */
 static bool cache_has_keys(const struct group *group)
 {
-    struct cache_mode *cache = cache_of(group->replica->cluster);
+    struct cache_mode *cache = cache_of(group->wal_node->cluster);
 
     pthread_mutex_lock(&cache->lock);
     bool has_keys = cache->groups[group->index].generation != 0;
@@ -272,7 +272,7 @@ struct submit_queue *cache_queue_open(struct cache_mode *cache, struct executor 
 
     if (q == NULL)
         error_set(error, LOOM_E_NOMEM, "cannot open the submit queue of cache mode: out of memory");
-    else q->queue = submit_queue_open(cache->replica, executor, hooks, error);
+    else q->queue = submit_queue_open(cache->wal_node, executor, hooks, error);
     if (q == NULL || q->queue == NULL) {
         mem_free(MEM_OTHER, q);
         return NULL;

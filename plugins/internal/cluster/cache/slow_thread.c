@@ -59,7 +59,7 @@ static uint8_t busy_code(uint64_t stalled_ms)
 void cache_watch_threads(struct cache_mode *cache, uint64_t elapsed_ms)
 {
     cache->nodes[CACHE_SELF].busy = 0;
-    for (uint32_t i = 0; i < cache->replica->n_queues; i++) {
+    for (uint32_t i = 0; i < cache->wal_node->n_queues; i++) {
         struct cache_queue *q = cache->queues[i];
         uint64_t n_steps = LOAD_RELAXED(q->n_steps);
 

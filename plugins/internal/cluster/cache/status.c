@@ -59,8 +59,8 @@ static void amend_group(struct cluster *c, struct cluster_group *group)
     pthread_mutex_unlock(&cache->lock);
     group->members[0] = group->leader != 0 ? group->leader : planned;
     group->n_members = group->n_voters = group->members[0] != 0;
-    group->leads = group->leader == c->replica->self;
-    group->member = group->members[0] == c->replica->self;
+    group->leads = group->leader == c->wal_node->self;
+    group->member = group->members[0] == c->wal_node->self;
     group->plan_node = planned != group->leader ? planned : 0;
     group->plan = group->plan_node != 0 ? "waiting for the lease" : "";
 }

@@ -63,8 +63,8 @@ static void log_changes(struct cache_mode *cache)
     char text[100];
 
     for (uint32_t i = 0; i < cache->n_groups; i++) {
-        n_before += cache->table.owners[i] == cache->replica->self;
-        n_after += cache->draft.owners[i] == cache->replica->self;
+        n_before += cache->table.owners[i] == cache->wal_node->self;
+        n_after += cache->draft.owners[i] == cache->wal_node->self;
     }
     if (n_before != n_after)
         LOG_INFO("cluster", "groups reassigned: this node has %u of the %u groups", n_after,

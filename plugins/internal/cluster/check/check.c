@@ -13,10 +13,10 @@
 /* check_of() returns the check state of a group, or NULL for the membership group. */
 static struct check *check_of(const struct group *group)
 {
-    const struct replica *r = group->replica;
+    const struct wal_node *w = group->wal_node;
 
-    return group->index != replica_membership_id(r) ? &r->cluster->checks->groups[group->index]
-                                                    : NULL;
+    return group->index != wal_node_membership_id(w) ? &w->cluster->checks->groups[group->index]
+                                                     : NULL;
 }
 
 /* ---- checksums ------------------------------------------------------------------------------- */
@@ -36,7 +36,7 @@ void check_applied(struct group *group, uint64_t index, uint32_t mismatches)
 
 int checks_open(struct cluster *c, struct error *error)
 {
-    uint32_t n = c->replica->map.n_initial, n_ids = replica_ids_max(c->replica);
+    uint32_t n = c->wal_node->map.n_initial, n_ids = wal_node_ids_max(c->wal_node);
     struct checks *all = mem_zalloc(MEM_OTHER, sizeof *all + n_ids * sizeof all->groups[0]);
 
     if (all == NULL)
@@ -47,7 +47,7 @@ int checks_open(struct cluster *c, struct error *error)
     all->n_ranges = DIGEST_RANGES / n;
     pthread_mutex_init(&all->lock, NULL);
     all->report = mem_alloc(MEM_OTHER, check_report_bytes_max(all));
-    bool good = all->report != NULL && digest_attach(c->replica->store) == 0;
+    bool good = all->report != NULL && digest_attach(c->wal_node->store) == 0;
 
     for (uint32_t i = 0; good && i < n_ids; i++) {
         struct check *check = &all->groups[i];
@@ -67,7 +67,7 @@ void checks_close(struct cluster *c)
     struct checks *all = c->checks;
 
     if (all == NULL) return;
-    for (uint32_t i = 0; i < replica_ids_max(c->replica); i++) {
+    for (uint32_t i = 0; i < wal_node_ids_max(c->wal_node); i++) {
         check_sums_close(&all->groups[i].sums);
         for (uint32_t k = 0; k < CLUSTER_NODES_MAX; k++)
             check_voter_drop(&all->groups[i].voters[k]);
@@ -138,17 +138,18 @@ static void check_group(struct check *check, uint64_t now_ms)
     if (transfer_target == 0) return;
     int rc = member_transfer(check->all->c->queue, group, transfer_target, now_ms, &error);
 
-    if (rc != 0 && rc != LOOM_E_BUSY && rc != LOOM_E_STATE) replica_broken(group->replica, &error);
+    if (rc != 0 && rc != LOOM_E_BUSY && rc != LOOM_E_STATE)
+        wal_node_broken(group->wal_node, &error);
 }
 
 /* scrub_after_damage() starts the repair of a value that the storage tier has lost, because this
  * node cannot take a snapshot until then. */
 static void scrub_after_damage(struct cluster *c)
 {
-    bool *has_damage = &store_extensions(c->replica->store)->tier_has_damage;
+    bool *has_damage = &store_extensions(c->wal_node->store)->tier_has_damage;
 
     if (!LOAD_RELAXED(*has_damage)) return;
-    DATA_GROUPS_EACH (i, c->replica) {
+    DATA_GROUPS_EACH (i, c->wal_node) {
         struct check *check = &c->checks->groups[i];
 
         stall_lock(&check->group->lock);
@@ -168,8 +169,8 @@ uint64_t checks_poll(struct cluster *c, uint64_t now_ms)
     if (now_ms >= all->next_check_ms) {
         all->next_check_ms = cadence_next_ms(c, now_ms, c->settings.heartbeat_ms);
         scrub_after_damage(c);
-        if (!replica_lacks_keys(c->replica)) missing_keys_close(&c->replica->eviction.missing);
-        DATA_GROUPS_EACH (i, c->replica) check_group(&all->groups[i], now_ms);
+        if (!wal_node_lacks_keys(c->wal_node)) missing_keys_close(&c->wal_node->eviction.missing);
+        DATA_GROUPS_EACH (i, c->wal_node) check_group(&all->groups[i], now_ms);
         check_memory_poll(all);
     }
     evidence_save(all, now_ms);
@@ -252,7 +253,8 @@ bool check_drops_keys(struct group *group)
 {
     struct checks *all = cluster_of(group)->checks;
 
-    if (!LOAD_RELAXED(all->may_drop_keys) || !load_could_evict(group->replica->store)) return false;
+    if (!LOAD_RELAXED(all->may_drop_keys) || !load_could_evict(group->wal_node->store))
+        return false;
     STORE_RELAXED(all->must_drop_keys, true);
     return true;
 }
@@ -300,7 +302,7 @@ void check_view(struct cluster *c, struct check_view *ret)
                                .n_scrubs = LOAD_RELAXED(all->n_scrubs),
                                .n_divergences = LOAD_RELAXED(all->n_divergences),
                                .n_reinstalls = LOAD_RELAXED(all->n_reinstalls)};
-    DATA_GROUPS_EACH (i, c->replica) {
+    DATA_GROUPS_EACH (i, c->wal_node) {
         ret->states[i] = (uint8_t)LOAD_RELAXED(all->groups[i].state);
         ret->awaits_keys[i] = LOAD_RELAXED(all->groups[i].awaits_keys);
         ret->n_quarantined += ret->states[i] == CHECK_QUARANTINED;

@@ -27,8 +27,8 @@ enum check_state { CHECK_CONSISTENT, CHECK_DISPUTED, CHECK_QUARANTINED };
 /* ---- for core/server (any thread) ------------------------------------------------------------ */
 
 struct check_view {
-    uint8_t states[REPLICA_IDS_MAX]; /* An enum check_state for each group. */
-    bool awaits_keys[REPLICA_IDS_MAX];
+    uint8_t states[WAL_NODE_IDS_MAX]; /* An enum check_state for each group. */
+    bool awaits_keys[WAL_NODE_IDS_MAX];
     /* Numbers of groups that are currently quarantined and disputed. */
     uint32_t n_quarantined, n_disputed;
     /* The following counters are totals since startup. */

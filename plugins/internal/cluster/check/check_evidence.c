@@ -20,7 +20,7 @@
 #define FILE_NAME "divergence"
 #define FIRST_LINE "version 1"
 #define EVIDENCE "evidence "
-#define FILE_BYTES (REPLICA_GROUPS_MAX * 48u + CHECK_EVIDENCE_MAX * (CHECK_EVIDENCE_BYTES + 16))
+#define FILE_BYTES (WAL_NODE_GROUPS_MAX * 48u + CHECK_EVIDENCE_MAX * (CHECK_EVIDENCE_BYTES + 16))
 #define SAVE_AGAIN_MS 10000u
 
 static void evidence_keep(struct checks *all, const char *line)
@@ -72,7 +72,7 @@ static size_t evidence_print(struct checks *all, char *text)
     size_t n = (size_t)snprintf(text, FILE_BYTES, FIRST_LINE "\n");
     char line[CHECK_EVIDENCE_BYTES];
 
-    DATA_GROUPS_EACH (i, all->c->replica) {
+    DATA_GROUPS_EACH (i, all->c->wal_node) {
         const struct check *check = &all->groups[i];
 
         stall_lock(&check->group->lock);
@@ -91,19 +91,19 @@ static size_t evidence_print(struct checks *all, char *text)
 
 void evidence_save(struct checks *all, uint64_t now_ms)
 {
-    const struct replica *r = all->c->replica;
+    const struct wal_node *w = all->c->wal_node;
     int rc = -ENOMEM;
 
-    if (now_ms < all->save_ms || LOAD_RELAXED(r->disk_stalled) ||
+    if (now_ms < all->save_ms || LOAD_RELAXED(w->disk_stalled) ||
         !__atomic_exchange_n(&all->unsaved, false, __ATOMIC_ACQ_REL))
         return;
     char *text = mem_alloc(MEM_OTHER, FILE_BYTES);
 
     if (text != NULL)
-        rc = disk_replace(r->disk, r->dir, FILE_NAME, text, evidence_print(all, text), NULL);
+        rc = disk_replace(w->disk, w->dir, FILE_NAME, text, evidence_print(all, text), NULL);
     mem_free(MEM_OTHER, text);
     if (rc == 0) return;
-    LOG_WARN("check", "cannot write %s/" FILE_NAME ": %s", r->dir, strerror(-rc));
+    LOG_WARN("check", "cannot write %s/" FILE_NAME ": %s", w->dir, strerror(-rc));
     STORE_RELAXED(all->unsaved, true);
     all->save_ms = now_ms + SAVE_AGAIN_MS;
 }
@@ -154,10 +154,10 @@ int evidence_load(struct checks *all, struct error *error)
 {
     char path[4096], *text = mem_zalloc(MEM_OTHER, FILE_BYTES + 1);
     ssize_t bytes =
-        disk_read_file(all->c->replica->disk, all->c->replica->dir, FILE_NAME, text, FILE_BYTES);
+        disk_read_file(all->c->wal_node->disk, all->c->wal_node->dir, FILE_NAME, text, FILE_BYTES);
     int rc = 0;
 
-    snprintf(path, sizeof path, "%.4000s/" FILE_NAME, all->c->replica->dir);
+    snprintf(path, sizeof path, "%.4000s/" FILE_NAME, all->c->wal_node->dir);
     if (bytes >= 0) rc = evidence_parse(all, path, text, error);
     else if (bytes != -ENOENT)
         rc = error_set(error, LOOM_E_IO, "cannot read %s: %s", path, strerror((int)-bytes));

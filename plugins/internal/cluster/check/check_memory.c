@@ -61,12 +61,12 @@ static bool has_other_copy(struct check *check)
  * leads. Otherwise it first uses its reserve, because all nodes may be short of memory at once. */
 void check_memory_poll(struct checks *all)
 {
-    struct replica *r = all->c->replica;
-    bool may_drop = !store_has_tier(r->store) && store_restore_phase(r->store) == RESTORE_OFF;
+    struct wal_node *w = all->c->wal_node;
+    bool may_drop = !store_has_tier(w->store) && store_restore_phase(w->store) == RESTORE_OFF;
     bool is_needed = false, lags = false, installs = false;
 
-    all->exceeds_limit = may_drop && load_exceeds_limit(r->store);
-    DATA_GROUPS_EACH (i, r) {
+    all->exceeds_limit = may_drop && load_exceeds_limit(w->store);
+    DATA_GROUPS_EACH (i, w) {
         struct check *check = &all->groups[i];
         struct group *group = check->group;
 
@@ -88,9 +88,9 @@ void check_memory_poll(struct checks *all)
 
     /* An installation ends only with a snapshot of this node. It needs no other node by now, so
      * the groups that must drop their keys can wait for it. */
-    if (!is_due || !may_drop || installs || !load_is_tight(0) || !load_could_evict(r->store))
+    if (!is_due || !may_drop || installs || !load_is_tight(0) || !load_could_evict(w->store))
         return;
     all->is_unfit = true; /* It keeps no list of the keys that it drops. */
-    DATA_GROUPS_EACH (i, r) give_up_keys(&all->groups[i]);
+    DATA_GROUPS_EACH (i, w) give_up_keys(&all->groups[i]);
     __atomic_store_n(&all->c->gossip_soon, 1, __ATOMIC_RELEASE);
 }

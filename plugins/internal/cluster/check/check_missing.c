@@ -51,7 +51,7 @@ static bool is_orphaned(struct check *check, uint64_t now_ms)
 static uint64_t evictor_of(struct check *check, uint64_t now_ms)
 {
     const struct voters *voters = &check->group->member->voters;
-    uint64_t id = check->is_unfit ? UINT64_MAX : check->group->replica->self;
+    uint64_t id = check->is_unfit ? UINT64_MAX : check->group->wal_node->self;
 
     for (uint32_t i = 0; i < voters->n_others + voters->n_learners; i++) {
         const struct peer *peer = peer_of_id(check->all->c, voters->others[i]);
@@ -67,7 +67,7 @@ static uint64_t evictor_of(struct check *check, uint64_t now_ms)
 bool missing_is_unsaved_evictor(const struct check *check)
 {
     return check->missing_term != 0 && !check->is_unfit &&
-           replica_lacks_keys(check->group->replica);
+           wal_node_lacks_keys(check->group->wal_node);
 }
 
 /* is_late() returns true if a voter with a higher id became the evictor while this one was absent.
@@ -79,7 +79,7 @@ static bool is_late(struct check *check)
     for (uint32_t i = 0; i < voters->n_others; i++) {
         const struct check_voter *voter = check_voter_of(check, voters->others[i]);
 
-        if (voter != NULL && voter->is_unsaved_evictor && voter->id > check->group->replica->self)
+        if (voter != NULL && voter->is_unsaved_evictor && voter->id > check->group->wal_node->self)
             return true;
     }
     return false;
@@ -97,7 +97,7 @@ static void update_fitness(struct check *check, uint64_t now_ms)
     check->is_unfit = check->state == CHECK_QUARANTINED || now_ms > check->moved_ms + STUCK_MS;
     if (!group->lacks_keys) return;
     if (now_ms > check->moved_ms + STUCK_MS || !LOAD_RELAXED(group->keeps_rest) || is_late(check) ||
-        check->saved_state != CHECK_CONSISTENT || !load_is_usable(&group->replica->eviction))
+        check->saved_state != CHECK_CONSISTENT || !load_is_usable(&group->wal_node->eviction))
         check->all->is_unfit = true;
     check->is_unfit = check->all->is_unfit;
 }
@@ -111,7 +111,7 @@ static void stop_without_evictor(const struct group *group)
               "needs. Nothing was lost. Restart this node. If it stops again, give it its former "
               "memory until the others are ready",
               group->index);
-    replica_broken(group->replica, &error);
+    wal_node_broken(group->wal_node, &error);
 }
 
 uint64_t missing_poll(struct check *check, uint64_t now_ms)
@@ -135,7 +135,7 @@ uint64_t missing_poll(struct check *check, uint64_t now_ms)
     if (check->missing_term == raft_term(group->raft) && !check->is_unfit) return 0;
     uint64_t evictor = evictor_of(check, now_ms);
 
-    if (evictor != 0 && evictor != group->replica->self) return evictor;
+    if (evictor != 0 && evictor != group->wal_node->self) return evictor;
     if (now_ms < check->all->settled_ms) return 0;
     if (evictor == 0) {
         stop_without_evictor(group);
@@ -147,7 +147,7 @@ uint64_t missing_poll(struct check *check, uint64_t now_ms)
     LOG_WARN("check",
              "no voter has all keys: group %u evicts those that did not fit on this node. The node "
              "has evicted %" PRIu64 " keys of all its groups while it loaded them",
-             group->index, LOAD_RELAXED(group->replica->eviction.n_keys));
+             group->index, LOAD_RELAXED(group->wal_node->eviction.n_keys));
     return 0;
 }
 
@@ -160,27 +160,27 @@ static bool may_log(const struct check *check)
 
     return check->missing_term == raft_term(group->raft) && raft_ready(group->raft) &&
            group->applied == group->last_index && group->keeps_rest &&
-           load_is_usable(&group->replica->eviction);
+           load_is_usable(&group->wal_node->eviction);
 }
 
 /* log_evictions() proposes the next part of the list, or ends the quarantine after the last. */
 static void log_evictions(struct check *check)
 {
     struct group *group = check->group;
-    struct replica *r = group->replica;
-    struct effects fx = {r->store, .first_partition = group->first_partition,
+    struct wal_node *w = group->wal_node;
+    struct effects fx = {w->store, .first_partition = group->first_partition,
                          .n_partitions = group->n_partitions};
     uint64_t term = raft_term(group->raft), offset = check->missing_offset;
 
     pthread_mutex_unlock(&group->lock);
-    log_entry_begin(&fx, &r->epochs);
-    int rc = missing_keys_log(&r->eviction.missing, &offset, &fx);
+    log_entry_begin(&fx, &w->epochs);
+    int rc = missing_keys_log(&w->eviction.missing, &offset, &fx);
 
     log_entry_finish(&fx, group_timestamp(group, 0), 0);
     stall_lock(&group->lock);
     bool is_current = raft_term(group->raft) == term && may_log(check) && !fx.has_failed;
 
-    if (rc == LOOM_E_IO) STORE_RELAXED(r->eviction.is_unusable, true);
+    if (rc == LOOM_E_IO) STORE_RELAXED(w->eviction.is_unusable, true);
     if (is_current && rc == 0) {
         quarantine_end(check, "the keys that did not fit on this node have been evicted");
     } else if (is_current && rc == 1 &&

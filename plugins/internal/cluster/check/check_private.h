@@ -46,7 +46,7 @@ struct check_voter {
     uint64_t compared_end;
     /* End of the checksums that we have sent, and the number of the connection that carried
      * them. */
-    uint64_t sent_end, sent_epoch;
+    uint64_t sent_end, sent_connection_id;
     /* Index and send time of the last digest that we sent. */
     uint64_t sent_scrub_index, sent_scrub_ms;
 };
@@ -107,7 +107,7 @@ struct check {
  * of the group's first ancestor, and is zero outside the group's own slots. */
 static inline uint32_t check_first_range(const struct group *group)
 {
-    const struct group_map *map = &group->replica->map;
+    const struct group_map *map = &group->wal_node->map;
 
     return group_map_id_at(map, group->first_partition, 0) * (DIGEST_RANGES / map->n_initial);
 }

@@ -149,9 +149,9 @@ static int reinstall_from(struct check *check, uint64_t source, bool only_check,
             "cannot reinstall group %u: a snapshot is already being installed on this node",
             group->index);
     if (group->lacks_keys)
-        return error_set(error, LOOM_E_STATE, "cannot reinstall group %u: " REPLICA_LACKS_KEYS,
+        return error_set(error, LOOM_E_STATE, "cannot reinstall group %u: " WAL_NODE_LACKS_KEYS,
                          group->index);
-    if (source == group->replica->self) {
+    if (source == group->wal_node->self) {
         if (only_check) return 0;
         quarantine_forget_sums(check);
         quarantine_set_state(check, CHECK_CONSISTENT, 0, "an operator chose this node's copy");
@@ -175,7 +175,7 @@ int check_request_reinstall(struct cluster *c, uint32_t group, uint64_t source, 
 {
     int rc;
 
-    if (!replica_is_data_group(c->replica, group))
+    if (!wal_node_is_data_group(c->wal_node, group))
         return error_set(error, LOOM_E_INVALID, "cannot reinstall group %u: no such group", group);
     stall_lock(&cluster_group_at(c, group)->lock);
     rc = reinstall_from(&c->checks->groups[group], source, only_check, error);

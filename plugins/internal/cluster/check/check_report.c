@@ -31,7 +31,7 @@ size_t check_report_bytes_max(const struct checks *all)
 {
     size_t each = GROUP_HEAD_BYTES + all->ring_entries * 4u + all->n_ranges * 16u;
 
-    return 1 + all->c->replica->map.n_groups_max * each;
+    return 1 + all->c->wal_node->map.n_groups_max * each;
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
@@ -85,7 +85,7 @@ struct loom_slice check_report(struct cluster *c, const struct peer *peer, uint6
 
     pack_u8(&p, CHECK_REPORT_VERSION);
     if (!peer_is_linked(peer)) return packed(&p);
-    DATA_GROUPS_EACH (i, c->replica) {
+    DATA_GROUPS_EACH (i, c->wal_node) {
         struct check *check = &all->groups[i];
 
         if (group_set_has(&all->foreign, i)) continue;
@@ -93,8 +93,9 @@ struct loom_slice check_report(struct cluster *c, const struct peer *peer, uint6
         struct check_voter *to = check_voter_of(check, peer->id);
 
         if (to != NULL) {
-            if (to->sent_epoch != peer->epoch) to->sent_end = to->sent_scrub_index = 0;
-            to->sent_epoch = peer->epoch;
+            if (to->sent_connection_id != peer->connection_id)
+                to->sent_end = to->sent_scrub_index = 0;
+            to->sent_connection_id = peer->connection_id;
             pack_state(check, to, &p);
             pack_sums(check, to, &p, now_ms);
         }

@@ -20,14 +20,14 @@
 
 static struct partition *scrub_partition(const struct check *check, uint32_t i)
 {
-    return store_partition(check->group->replica->store, check->group->first_partition + i);
+    return store_partition(check->group->wal_node->store, check->group->first_partition + i);
 }
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
 void check_request_scrub(struct cluster *c)
 {
-    DATA_GROUPS_EACH (i, c->replica) {
+    DATA_GROUPS_EACH (i, c->wal_node) {
         struct check *check = &c->checks->groups[i];
 
         stall_lock(&check->group->lock);
@@ -60,7 +60,7 @@ static bool scrub_may_begin(struct check *check)
     for (uint32_t i = 0; i < n; i++)
         if (voters[i]->scrubbing) return false;
     return n > 0 && n + 1 >= check_majority(check) && check->scrub.index == 0 &&
-           wal_accepts(check->group->replica->log);
+           wal_accepts(check->group->wal_node->log);
 }
 
 void scrub_propose_if_due(struct check *check, uint64_t now_ms)
@@ -95,7 +95,7 @@ void scrub_begin(struct check *check, uint64_t index)
     struct loom_slice payload;
     struct error error;
 
-    if (entry_cache_payload(&group->member->cache, group->replica->log, group->index, index,
+    if (entry_cache_payload(&group->member->cache, group->wal_node->log, group->index, index,
                             &payload, &error) != 0)
         return;
     struct unpack u = unpack_of(payload);
@@ -191,7 +191,7 @@ void check_scrub_step(struct group *group)
 
 uint64_t scrubs_step(struct checks *all, uint64_t now_ms)
 {
-    uint32_t n = replica_n_ids(all->c->replica), first = all->next_group;
+    uint32_t n = wal_node_n_ids(all->c->wal_node), first = all->next_group;
     uint64_t next_ms = UINT64_MAX;
     bool stepped = false;
 

@@ -109,7 +109,7 @@ static void vote_open_entry(struct check *check, struct check_voter **voters, ui
     }
     if (first == 0) return;
     check->entry_vote = (struct checksum_vote){.index = first};
-    vote_cast(&check->entry_vote, check->group->replica->self,
+    vote_cast(&check->entry_vote, check->group->wal_node->self,
               check_sum_at(check->all, &check->sums, first));
 }
 
@@ -121,7 +121,7 @@ static void describe_entry(struct group *group, uint64_t index, char ret[DESCRIP
     struct error error;
 
     if (entry_cache_has(&m->cache, index) &&
-        entry_cache_payload(&m->cache, group->replica->log, group->index, index, &payload,
+        entry_cache_payload(&m->cache, group->wal_node->log, group->index, index, &payload,
                             &error) == 0)
         apply_describe(payload, commands, sizeof commands);
     snprintf(ret, DESCRIPTION_BYTES, "the checksum of entry %" PRIu64 " (%s) differs", index,
@@ -176,7 +176,7 @@ void check_vote_open_scrub(struct check *check)
     uint64_t since_ms = vote->index != 0 ? vote->since_ms : 0;
 
     *vote = (struct checksum_vote){.index = check->sums.scrub_index, .since_ms = since_ms};
-    vote_cast(vote, check->group->replica->self, whole_digest(check, &check->sums));
+    vote_cast(vote, check->group->wal_node->self, whole_digest(check, &check->sums));
 }
 
 /* describe_ranges() describes the slot ranges in which the digests differ. It also starts the
@@ -195,7 +195,7 @@ static void describe_ranges(struct check *check, char ret[DESCRIPTION_BYTES])
 
         if (local->sum == remote->sum || n++ > 0) continue;
         slot = (check_first_range(check->group) + i) * DIGEST_RANGE_SLOTS;
-        check->searched = store_partition_of_slot(check->group->replica->store, (uint16_t)slot);
+        check->searched = store_partition_of_slot(check->group->wal_node->store, (uint16_t)slot);
         check->search = (struct digest_search){
             .difference = {local->sum - remote->sum, local->weighted - remote->weighted}};
     }

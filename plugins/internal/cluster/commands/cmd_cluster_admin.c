@@ -67,8 +67,8 @@ static void cmd_cluster_groups(struct call *call)
     uint64_t n;
 
     if (!require_replication(call) || !accept_check(call, 3)) return;
-    if (!bytes_to_u64(call->argv[2], &n) || n == 0 || n > REPLICA_GROUPS_MAX)
-        call_error(call, "invalid number of groups: expected 1 to %u", REPLICA_GROUPS_MAX);
+    if (!bytes_to_u64(call->argv[2], &n) || n == 0 || n > WAL_NODE_GROUPS_MAX)
+        call_error(call, "invalid number of groups: expected 1 to %u", WAL_NODE_GROUPS_MAX);
     else
         reply_proposed(call, cluster_set_groups(c, (uint32_t)n, call->argc > 3, &error), &error,
                        are_groups_wished);
@@ -281,8 +281,8 @@ static bool may_lead(struct call *call, uint32_t group, const char *name)
 
 static bool parse_group(struct call *call, int64_t *ret)
 {
-    if (bytes_to_i64(call->argv[2], ret) && *ret >= 0 && *ret < REPLICA_IDS_MAX) return true;
-    call_error(call, "invalid group: expected a number from 0 to %u", REPLICA_IDS_MAX - 1);
+    if (bytes_to_i64(call->argv[2], ret) && *ret >= 0 && *ret < WAL_NODE_IDS_MAX) return true;
+    call_error(call, "invalid group: expected a number from 0 to %u", WAL_NODE_IDS_MAX - 1);
     return false;
 }
 

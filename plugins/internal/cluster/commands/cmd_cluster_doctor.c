@@ -389,7 +389,7 @@ static void diagnose_replicas(struct diagnosis *d)
 
     if (!is_replicated(d->server)) return;
     check_view(d->server->cluster, &view);
-    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++)
+    for (uint32_t i = 0; i < WAL_NODE_IDS_MAX; i++)
         if (describe_replica(&view, i, text)) d->report(d, FINDING_BAD, NULL, "%s", text);
 }
 
@@ -422,7 +422,7 @@ void cmd_cluster_check(struct call *call)
     size_t header = reply_later(call->reply);
 
     check_view(server_of(call)->cluster, &view);
-    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++)
+    for (uint32_t i = 0; i < WAL_NODE_IDS_MAX; i++)
         if (describe_replica(&view, i, text)) report(&f, "bad %s", text);
     if (f.n == 0)
         report(&f,

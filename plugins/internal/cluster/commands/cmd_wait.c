@@ -25,9 +25,9 @@ static uint32_t waiting_count(const struct waiting *w)
     struct server *server = w->loop->server;
 
     if (is_replicated(server)) return copies_count(server, w->round, w->on_disk);
-    if (!w->on_disk || server->replica == NULL) return !w->on_disk;
+    if (!w->on_disk || server->wal_node == NULL) return !w->on_disk;
     return wal_sync_policy(server) == WAL_SYNC_ALWAYS ||
-           (w->round != 0 && replica_is_synced(server->replica, w->round));
+           (w->round != 0 && wal_node_is_synced(server->wal_node, w->round));
 }
 
 static void reply_copies(struct reply *reply, bool on_disk, uint32_t n)
@@ -73,7 +73,7 @@ static void wait_for(struct call *call, uint64_t n_wanted, bool on_disk, int64_t
     struct waiting first = {.loop = loop, .on_disk = on_disk}, *w;
     uint32_t n = call->locked && is_replicated(server) ? 0 : waiting_count(&first);
 
-    if (!is_replicated(server) && n_wanted > 1) n_wanted = server->replica != NULL;
+    if (!is_replicated(server) && n_wanted > 1) n_wanted = server->wal_node != NULL;
     if (n >= n_wanted || !requests_may_defer(call)) {
         reply_copies(call->reply, on_disk, n);
         return;
@@ -87,7 +87,7 @@ static void wait_for(struct call *call, uint64_t n_wanted, bool on_disk, int64_t
     call->session->waiting = SESSION_HELD;
     *w = first;
     w->n_wanted = n_wanted;
-    w->round = is_replicated(server) ? copies_begin(server) : replica_sync_soon(server->replica);
+    w->round = is_replicated(server) ? copies_begin(server) : wal_node_sync_soon(server->wal_node);
     w->began_ms = clock_boot_ms();
     w->timeout_ms = (uint64_t)timeout_ms;
     uv_timer_init(&loop->uv, &w->timer);
@@ -114,7 +114,7 @@ static void run_waitaof(struct call *call)
         call_error(call, "value is out of range, must be positive");
     } else if (!call_timeout(call, 3, &timeout_ms)) {
         return;
-    } else if (local != 0 && server_of(call)->replica == NULL) {
+    } else if (local != 0 && server_of(call)->wal_node == NULL) {
         call_error(call, "WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
     } else {
         wait_for(call, n_replicas > 0 ? (uint64_t)n_replicas + 1 : (uint64_t)local, true,

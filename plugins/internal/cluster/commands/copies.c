@@ -35,10 +35,10 @@ static void progress_step(struct server *server, struct copies_progress *progres
     if (progress->running > progress->applied &&
         cluster_barrier_reached(server->cluster, progress->barrier)) {
         progress->applied = progress->running;
-        progress->position = replica_sync_soon(server->replica);
+        progress->position = wal_node_sync_soon(server->wal_node);
     }
     if (progress->applied > progress->synced &&
-        replica_is_synced(server->replica, progress->position))
+        wal_node_is_synced(server->wal_node, progress->position))
         progress->synced = progress->applied;
     if (progress->running == progress->synced && round > progress->running) {
         progress->running = round;

@@ -43,13 +43,13 @@ static struct transfers transfers_to(uint64_t id, const struct cluster_install *
 void diagnose_transfers(struct diagnosis *d)
 {
     const struct topology *t = diagnosed_topology(d);
-    struct cluster_install all[REPLICA_IDS_MAX];
-    struct replica_status status;
+    struct cluster_install all[WAL_NODE_IDS_MAX];
+    struct wal_node_status status;
 
     if (t == NULL || t->view.is_cache) return;
-    size_t n = cluster_installs(d->server->cluster, all, REPLICA_IDS_MAX);
+    size_t n = cluster_installs(d->server->cluster, all, WAL_NODE_IDS_MAX);
 
-    replica_status(d->server->replica, &status);
+    wal_node_status(d->server->wal_node, &status);
     for (const struct cluster_node *node = t->nodes; node < t->nodes + t->n_nodes; node++) {
         const struct transfers sum = transfers_to(node->id, all, n);
 
@@ -107,11 +107,11 @@ static void diagnose_split(struct diagnosis *d, const struct topology *t)
 void diagnose_moves(struct diagnosis *d)
 {
     const struct topology *t = diagnosed_topology(d);
-    struct cluster_install all[REPLICA_IDS_MAX];
+    struct cluster_install all[WAL_NODE_IDS_MAX];
     bool is_reported[CLUSTER_NODES_MAX + 1] = {0};
 
     if (t == NULL || t->view.is_cache) return;
-    size_t n = cluster_installs(d->server->cluster, all, REPLICA_IDS_MAX);
+    size_t n = cluster_installs(d->server->cluster, all, WAL_NODE_IDS_MAX);
 
     diagnose_split(d, t);
     for (uint32_t k = 0; k <= t->n_groups; k++) {

@@ -26,11 +26,11 @@ struct topology {
     struct cluster_node nodes[CLUSTER_NODES_MAX];
     uint32_t n_groups; /* Number of data groups. */
     /* The data groups in the order of their slots. A position here is not the id of the group. */
-    struct cluster_group groups[REPLICA_GROUPS_MAX];
+    struct cluster_group groups[WAL_NODE_GROUPS_MAX];
     /* The membership group, which holds the membership table and no keys. */
     struct cluster_group membership_group;
     /* For each group, the id of the node reported to clients: the leader or its substitute. */
-    uint64_t serving[REPLICA_GROUPS_MAX];
+    uint64_t serving[WAL_NODE_GROUPS_MAX];
 };
 
 /* The topology of a standalone node: a master without replicas. */

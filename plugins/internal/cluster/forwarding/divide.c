@@ -48,10 +48,10 @@ struct division {
     size_t n_plan, plan_capacity;
     const char *error; /* Why dividing has failed, or NULL. */
     uint64_t copies_bytes;
-    bool is_again;                     /* True for divide_again(). */
-    uint32_t n_parts, n_left;          /* n_left counts the parts in flight, and is atomic. */
-    uint32_t last_group;               /* The group for a command that can run anywhere. */
-    uint16_t part_of[REPLICA_IDS_MAX]; /* For each group, 1 plus the index of its part, or 0. */
+    bool is_again;                      /* True for divide_again(). */
+    uint32_t n_parts, n_left;           /* n_left counts the parts in flight, and is atomic. */
+    uint32_t last_group;                /* The group for a command that can run anywhere. */
+    uint16_t part_of[WAL_NODE_IDS_MAX]; /* For each group, 1 plus the index of its part, or 0. */
     struct exec_part parts[];
 };
 
@@ -191,7 +191,7 @@ static void add_to_all(struct division *d, const struct call *call)
         split->by == BY_ALL_GROUPS && !d->is_again ? scatter_scope(d->queue, false) : d->scope;
 
     if (!d->is_again && scatter_misses_group(d->queue, &scope)) d->error = SCATTER_NO_LEADER;
-    for (uint32_t i = group_set_next(&scope, 0); i < REPLICA_IDS_MAX;
+    for (uint32_t i = group_set_next(&scope, 0); i < WAL_NODE_IDS_MAX;
          i = group_set_next(&scope, i + 1)) {
         add_piece(d, i, call);
         if (split->gather == GATHER_ANY) add_piece(d, i, &weight);
@@ -203,7 +203,7 @@ static void add_to_all(struct division *d, const struct call *call)
 /* The keys of one command, assigned to pieces. */
 struct key_pieces {
     uint32_t n_pieces;
-    uint16_t groups[REPLICA_GROUPS_MAX];
+    uint16_t groups[WAL_NODE_GROUPS_MAX];
     uint16_t *order; /* For each key, the index of its piece. */
 };
 
@@ -236,7 +236,7 @@ static void add_key_pieces(struct division *d, const struct call *call,
 static void add_by_keys(struct division *d, const struct call *call, const struct queued *q,
                         const struct command_reach *reach)
 {
-    struct replica *r = d->queue->replica;
+    struct wal_node *w = d->queue->wal_node;
     struct key_pieces pieces = {.order =
                                     mem_alloc(MEM_BUFFER, reach->keys.n * sizeof *pieces.order)};
     const struct split *split;
@@ -246,7 +246,7 @@ static void add_by_keys(struct division *d, const struct call *call, const struc
         return;
     }
     for (uint32_t i = 0; i < reach->keys.n; i++) {
-        uint32_t group = queue_group_of_slot(d->queue, reach_slot(r, q, reach, i)), p = 0;
+        uint32_t group = queue_group_of_slot(d->queue, reach_slot(w, q, reach, i)), p = 0;
 
         while (p < pieces.n_pieces && pieces.groups[p] != group) p++;
         if (p == pieces.n_pieces) pieces.groups[pieces.n_pieces++] = (uint16_t)group;
@@ -276,7 +276,7 @@ static void add_by_keys(struct division *d, const struct call *call, const struc
 static void add_watched(struct division *d)
 {
     const struct transaction *t = d->whole->transaction;
-    const struct store *store = d->queue->replica->store;
+    const struct store *store = d->queue->wal_node->store;
 
     for (uint32_t i = 0; i < t->n_fingerprints; i++) {
         uint16_t slot = store_slot(store, t->fingerprints[i].key, t->fingerprints[i].db);
@@ -297,16 +297,16 @@ static void add_watched(struct division *d)
 
 static void add_commands(struct division *d)
 {
-    struct replica *r = d->queue->replica;
+    struct wal_node *w = d->queue->wal_node;
     const struct transaction *t = d->whole->transaction;
     uint32_t first = reach_first_group(d->queue, t);
 
     d->last_group = first != REACH_NO_GROUP ? first : group_set_next(&d->scope, 0);
     for (const struct queued *q = t->first; q != NULL && d->error == NULL; q = q->next) {
-        const struct command_reach reach = reach_of(r, q);
+        const struct command_reach reach = reach_of(w, q);
         struct session session = {.db = q->db};
         const struct call call = {.command = q->command,
-                                  .store = r->store,
+                                  .store = w->store,
                                   .session = &session,
                                   .argc = q->argc,
                                   .argv = q->argv,
@@ -366,8 +366,8 @@ static void fail_whole(struct submit_queue *queue, struct request *whole, const 
 static bool divide(struct submit_queue *queue, struct request *whole, struct group_set scope,
                    bool is_again)
 {
-    struct replica *r = queue->replica;
-    struct division *d = mem_zalloc(MEM_CONN, sizeof *d + r->map.n_groups_max * sizeof d->parts[0]);
+    struct wal_node *w = queue->wal_node;
+    struct division *d = mem_zalloc(MEM_CONN, sizeof *d + w->map.n_groups_max * sizeof d->parts[0]);
 
     if (d == NULL) {
         fail_whole(queue, whole, REQUEST_NO_MEMORY);
@@ -385,7 +385,7 @@ static bool divide(struct submit_queue *queue, struct request *whole, struct gro
         return false;
     }
     return send_parts(d) < d->n_parts ||
-           (r->cluster != NULL && upload_is_large(r->cluster, whole->bytes));
+           (w->cluster != NULL && upload_is_large(w->cluster, whole->bytes));
 }
 
 /* reads_all_keys() returns true if the transaction has a command such as DBSIZE or SCAN. */

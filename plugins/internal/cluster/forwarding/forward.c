@@ -20,7 +20,7 @@
 /* A forward_batch is a message of forwarded requests that waits for its replies. */
 struct forward_batch {
     struct forward_batch *next;
-    uint64_t id; /* Batch id. The id modulo REPLICA_IDS_MAX is the group. */
+    uint64_t id; /* Batch id. The id modulo WAL_NODE_IDS_MAX is the group. */
     uint64_t sent_ms, bytes;
     /* Sequence number that can be acknowledged once all earlier batches have their replies. */
     uint64_t acknowledged;
@@ -78,7 +78,9 @@ static struct peer *target_peer(const struct group *group)
     const struct forward_target *target = &group->member->sessions.target;
     struct peer *peer = peer_of_id(cluster_of(group), target->id);
 
-    return peer_is_linked(peer) && LOAD_RELAXED(peer->epoch) == target->epoch ? peer : NULL;
+    return peer_is_linked(peer) && LOAD_RELAXED(peer->connection_id) == target->connection_id
+               ? peer
+               : NULL;
 }
 
 void forward_mark_slow(struct group *group, uint64_t number)
@@ -126,7 +128,7 @@ bool forward_set_target(struct group *group, struct forward_target target)
     if (memcmp(&target, &all->target, sizeof target) == 0) return true;
     struct peer *old = peer_of_id(c, all->target.id);
 
-    if (target.id != 0 && target.id != c->replica->self && !member_recall(group)) return false;
+    if (target.id != 0 && target.id != c->wal_node->self && !member_recall(group)) return false;
     recall_batches(group, old != NULL && !peer_is_linked(old));
     all->target = target;
     return true;
@@ -200,7 +202,7 @@ static const struct request *first_kept(const struct request *requests)
 
 uint64_t forward_window_bytes(const struct group *group)
 {
-    return headroom_part(16 * replica_n_groups(group->replica), WINDOW_BYTES_MIN, UINT64_MAX);
+    return headroom_part(16 * wal_node_n_groups(group->wal_node), WINDOW_BYTES_MIN, UINT64_MAX);
 }
 
 struct request *forward_send(struct group *group, struct request *requests, uint64_t now_ms)
@@ -217,7 +219,7 @@ struct request *forward_send(struct group *group, struct request *requests, uint
 
     if (batch == NULL) return requests;
     *batch = (struct forward_batch){
-        .id = __atomic_add_fetch(&c->next_batch, REPLICA_IDS_MAX, __ATOMIC_RELAXED) + group->index,
+        .id = __atomic_add_fetch(&c->next_batch, WAL_NODE_IDS_MAX, __ATOMIC_RELAXED) + group->index,
         .sent_ms = now_ms,
         .acknowledged = first_kept(requests)->number - 1,
         .n = n};
@@ -272,7 +274,7 @@ void forward_check_batches(struct group *group, uint64_t now_ms)
  * too few partitions for it. */
 static bool learn_split(const struct group *group, const struct request *request)
 {
-    struct group_map *map = &group->replica->map;
+    struct group_map *map = &group->wal_node->map;
 
     if (!group_map_is_valid(map, group->index, request->depth + 1u)) return false;
     group_map_learn(map, group->index, request->depth + 1u);
@@ -392,8 +394,8 @@ int forward_replied(struct cluster *c, struct peer *peer, struct loom_slice in, 
         return error_set(error, LOOM_E_INVALID,
                          "invalid reply to forwarded commands: the message has only %zu bytes",
                          in.len);
-    if (!replica_is_data_group(c->replica, id % REPLICA_IDS_MAX)) return 0;
-    struct group *group = cluster_group_at(c, id % REPLICA_IDS_MAX);
+    if (!wal_node_is_data_group(c->wal_node, id % WAL_NODE_IDS_MAX)) return 0;
+    struct group *group = cluster_group_at(c, id % WAL_NODE_IDS_MAX);
     struct forward_sessions *all = &group->member->sessions;
 
     stall_lock(&group->lock);

@@ -36,7 +36,7 @@ struct forwarded_batch {
     uint32_t n_replied; /* Number of requests for which a reply has been sent. */
     /* Progress of the large replies, which are sent in chunks after all other replies. */
     uint32_t chunk_slot, chunk_offset;
-    uint64_t epoch, id;
+    uint64_t connection_id, id;
     /* Wait id of the store's fence. The replies are held until the fence has passed it. */
     uint64_t wait_id;
     struct slot {
@@ -132,7 +132,7 @@ static uint32_t next_replies(struct submit_queue *queue, struct forwarded_batch 
         if (reply_bytes(request) > LINK_MESSAGE_MAX - HEAD_BYTES - REPLY_HEAD_MAX_BYTES)
             replace_oversized_reply(queue, request);
         slot->in_chunks = request->long_reply != NULL &&
-                          upload_is_large(queue->replica->cluster, reply_bytes(request));
+                          upload_is_large(queue->wal_node->cluster, reply_bytes(request));
         size_t more = REPLY_HEAD_MAX_BYTES + (slot->in_chunks ? 0 : reply_bytes(request));
 
         if (n > 0 && bytes + more > MESSAGE_BYTES_MAX) break;
@@ -204,7 +204,7 @@ static void send_reply_chunk(const struct cluster *c, struct peer *peer,
  * the final check, so that the cluster thread is woken when the fence clears. */
 static bool is_fenced(struct cluster *c, const struct forwarded_batch *batch)
 {
-    const struct fence *fence = store_fence(c->replica->store);
+    const struct fence *fence = store_fence(c->wal_node->store);
 
     if (!fence_holds(fence, batch->wait_id)) return false;
     STORE_SEQ_CST(c->fenced, true);
@@ -217,7 +217,7 @@ static bool is_fenced(struct cluster *c, const struct forwarded_batch *batch)
 static bool send_replies(struct cluster *c, struct forwarded_batch *batch)
 {
     struct peer *peer = &c->peers[batch->peer];
-    bool waits = peer->epoch == batch->epoch && peer_is_linked(peer);
+    bool waits = peer->connection_id == batch->connection_id && peer_is_linked(peer);
 
     if (waits && is_fenced(c, batch)) return false;
     while (waits && batch->n_replied < batch->n)
@@ -258,7 +258,7 @@ void forward_done(struct cluster *c, struct request *request)
     struct forwarded_batch *batch = ((struct slot *)request->owner)->batch,
                            **last = &c->pending_replies;
 
-    if (request->logged) batch->wait_id = fence_wait_id(store_fence(c->replica->store));
+    if (request->logged) batch->wait_id = fence_wait_id(store_fence(c->wal_node->store));
     if (!forwarded_count_down(batch)) return;
     for (uint32_t i = 0; i < batch->n; i++) {
         if (batch->slots[i].request != NULL) continue;
@@ -298,7 +298,7 @@ static struct request *new_refusal(struct intake *t, const char *why)
     /* An earlier leader may have had the command, and executed it. */
     reply_error(&queue->reply, "%s command refused by leader '%s': %s",
                 t->is_repeated ? "UNCERTAIN possibly executed" : "ERR forwarded",
-                t->c->replica->node_id, why);
+                t->c->wal_node->node_id, why);
     return request_new_completed(queue, &queue->reply, false);
 }
 
@@ -347,9 +347,10 @@ static struct request *new_request(struct intake *t, const struct record *record
         struct loom_slice name = record->argv[command->first_key];
 
         if (name.len > STORE_KEY_MAX) return new_refusal(t, "the key is too long");
-        store_key_make(t->c->replica->store, name, record->db, &key);
+        store_key_make(t->c->wal_node->store, name, record->db, &key);
         of = &key;
-        if (group_map_id_at(&t->c->replica->map, key.partition->index, t->depth) != t->group->index)
+        if (group_map_id_at(&t->c->wal_node->map, key.partition->index, t->depth) !=
+            t->group->index)
             return new_refusal(t, "the key belongs to another group");
     }
     size_t bytes = arguments_size(&call).bytes;
@@ -368,7 +369,7 @@ static struct request *new_exec(struct intake *t, const struct record *record, s
 {
     struct submit_queue *queue = t->c->queue;
     static const struct loom_slice argv[] = {{"exec", 4}};
-    struct call call = {.store = t->c->replica->store,
+    struct call call = {.store = t->c->wal_node->store,
                         .session = &t->session,
                         .executor = queue->executor,
                         .reply = &queue->reply,
@@ -412,7 +413,7 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
                          "invalid forwarded batch: it has fewer commands than its header states");
     if (rc < 0) return rc;
     t->depth = unpack_u8(&t->depths);
-    if (!group_map_is_valid(&t->c->replica->map, t->group->index, t->depth))
+    if (!group_map_is_valid(&t->c->wal_node->map, t->group->index, t->depth))
         return error_set(error, LOOM_E_INVALID,
                          "invalid forwarded batch: group %u cannot have the depth %u",
                          t->group->index, t->depth);
@@ -516,7 +517,7 @@ int forward_receive(struct cluster *c, struct peer *peer, uint16_t channel, stru
                                         .group = group,
                                         .n = n,
                                         .n_left = n,
-                                        .epoch = peer->epoch,
+                                        .connection_id = peer->connection_id,
                                         .id = le_get(in.data, 8)};
     t.term = le_get(in.data + 8, 8);
     session_init(&t.session, 0);

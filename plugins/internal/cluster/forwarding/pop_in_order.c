@@ -23,9 +23,9 @@ bool pop_is_divisible(const struct command *command)
     return false;
 }
 
-bool pop_may_divide(const struct replica *r, const struct command *command)
+bool pop_may_divide(const struct wal_node *w, const struct command *command)
 {
-    return r->cluster != NULL && LOAD_RELAXED(r->cluster->settings.exec_by_group) &&
+    return w->cluster != NULL && LOAD_RELAXED(w->cluster->settings.exec_by_group) &&
            pop_is_divisible(command);
 }
 
@@ -54,7 +54,7 @@ static bool try_key(struct submit_queue *queue, struct pop *pop)
                               .argv = argv};
     struct request *part = request_new(queue, &call, NULL);
     uint32_t group =
-        queue_group_of_slot(queue, store_slot(queue->replica->store, argv[1], whole->db));
+        queue_group_of_slot(queue, store_slot(queue->wal_node->store, argv[1], whole->db));
 
     if (part == NULL) return false;
     part->logged = true;
@@ -99,7 +99,7 @@ static bool widen_marker(struct submit_queue *queue, const struct request *whole
 {
     struct blocking_marker *marker = blocking_parse(&queue->reply, 0);
     struct call call = {.command = whole->command,
-                        .store = queue->replica->store,
+                        .store = queue->wal_node->store,
                         .reply = &queue->reply,
                         .argc = whole->argc,
                         .argv = whole->argv};

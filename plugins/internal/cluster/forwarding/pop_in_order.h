@@ -18,7 +18,7 @@
 /* pop_is_divisible() returns true for BLPOP, BRPOP, BZPOPMIN and BZPOPMAX. */
 bool pop_is_divisible(const struct command *command);
 /* pop_may_divide() also checks the setting. */
-bool pop_may_divide(const struct replica *r, const struct command *command);
+bool pop_may_divide(const struct wal_node *w, const struct command *command);
 /* pop_propose() is scatter_propose() for such a command. */
 enum execute_action pop_propose(struct submit_queue *queue, struct call *call,
                                 struct request **ret);

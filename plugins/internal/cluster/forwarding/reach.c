@@ -6,13 +6,13 @@
 
 /* ---- the slots of a queued command ----------------------------------------------------------- */
 
-uint16_t reach_slot(const struct replica *r, const struct queued *q,
+uint16_t reach_slot(const struct wal_node *w, const struct queued *q,
                     const struct command_reach *reach, uint32_t i)
 {
-    return store_slot(r->store, q->argv[key_positions_at(&reach->keys, i)], q->db);
+    return store_slot(w->store, q->argv[key_positions_at(&reach->keys, i)], q->db);
 }
 
-struct command_reach reach_of(const struct replica *r, const struct queued *q)
+struct command_reach reach_of(const struct wal_node *w, const struct queued *q)
 {
     const struct command *c = q->command;
     struct command_reach reach = {.kind = REACH_ANY};
@@ -26,7 +26,7 @@ struct command_reach reach_of(const struct replica *r, const struct queued *q)
     if (reach.kind == REACH_KEYS) return reach;
     const struct split *split = c->first_key == 0 ? scatter_split_of(c) : NULL;
 
-    if (scatter_stays_in_db(r, c, q->db)) {
+    if (scatter_stays_in_db(w, c, q->db)) {
         reach.kind = REACH_SLOT;
         reach.slot = STORE_UNSHARDED_SLOT(q->db);
     } else if (split != NULL && split->by == BY_CURSOR) {
@@ -55,7 +55,7 @@ struct span {
 
 static void span_add(const struct submit_queue *queue, struct span *span, uint16_t slot, uint8_t db)
 {
-    if (span->group == REACH_NO_GROUP || (store_unsharded(queue->replica->store) >> span->db & 1))
+    if (span->group == REACH_NO_GROUP || (store_unsharded(queue->wal_node->store) >> span->db & 1))
         span->db = db;
     if (span->group == REACH_NO_GROUP) {
         span->slot = slot;
@@ -69,8 +69,8 @@ static void span_add(const struct submit_queue *queue, struct span *span, uint16
 static void span_add_command(const struct submit_queue *queue, struct span *span,
                              const struct queued *q)
 {
-    const struct replica *r = queue->replica;
-    const struct command_reach reach = reach_of(r, q);
+    const struct wal_node *w = queue->wal_node;
+    const struct command_reach reach = reach_of(w, q);
     struct span own = {.group = REACH_NO_GROUP};
 
     if (reach.kind == REACH_SLOT) span_add(queue, span, reach.slot, q->db);
@@ -79,7 +79,7 @@ static void span_add_command(const struct submit_queue *queue, struct span *span
         own.has_groups = queue->routes.n_groups > 1;
     }
     for (uint32_t i = 0; reach.kind == REACH_KEYS && i < reach.keys.n; i++) {
-        uint16_t slot = reach_slot(r, q, &reach, i);
+        uint16_t slot = reach_slot(w, q, &reach, i);
 
         span->has_keys = true;
         span_add(queue, span, slot, q->db);
@@ -92,11 +92,11 @@ static void span_add_command(const struct submit_queue *queue, struct span *span
 
 /* assign_dbs() gives each queued command the database that it will run in. A queued SELECT can move
  * later keys to other partitions, so these are collected again. */
-static void assign_dbs(const struct replica *r, struct transaction *t)
+static void assign_dbs(const struct wal_node *w, struct transaction *t)
 {
     for (struct transaction_cursor at = {0}; transaction_next(t, &at);) at.q->db = at.db;
     /* An earlier attempt of a script has added all partitions of the group in which it ran. */
-    if (store_unsharded(r->store) == 0 && !(t->flags & COMMAND_SCRIPT)) return;
+    if (store_unsharded(w->store) == 0 && !(t->flags & COMMAND_SCRIPT)) return;
     t->partitions = (struct partition_set){{0}};
     for (const struct queued *q = t->first; q != NULL; q = q->next) {
         struct command_reach reach = {0};
@@ -105,14 +105,14 @@ static void assign_dbs(const struct replica *r, struct transaction *t)
         for (uint32_t i = 0; i < reach.keys.n; i++)
             partition_set_add(
                 &t->partitions,
-                store_partition_of_slot(r->store, reach_slot(r, q, &reach, i))->index);
+                store_partition_of_slot(w->store, reach_slot(w, q, &reach, i))->index);
     }
 }
 
 static struct span span_of(const struct submit_queue *queue, const struct transaction *t,
                            uint8_t db)
 {
-    struct store *store = queue->replica->store;
+    struct store *store = queue->wal_node->store;
     struct span span = {.group = REACH_NO_GROUP, .db = db}, watched = span;
 
     for (const struct queued *q = t->first; q != NULL; q = q->next)
@@ -144,22 +144,22 @@ uint32_t reach_first_group(const struct submit_queue *queue, const struct transa
     return span_of(queue, t, 0).group;
 }
 
-static void note_span(struct replica *r, const struct call *exec, const struct span *span)
+static void note_span(struct wal_node *w, const struct call *exec, const struct span *span)
 {
     struct transaction *t = exec->session->transaction;
 
     if (!span->has_slots || (!span->has_keys && !span->is_atomic) || t->is_counted) return;
     t->is_counted = true;
-    store_note_cross_slot(r->store, span->db, exec->command->name, exec->now_ms);
+    store_note_cross_slot(w->store, span->db, exec->command->name, exec->now_ms);
     if (!span->is_atomic)
-        __atomic_fetch_add(&store_cross_slot(r->store, span->db)->n_divisible, 1, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&store_cross_slot(w->store, span->db)->n_divisible, 1, __ATOMIC_RELAXED);
 }
 
-static bool may_divide(const struct replica *r, const struct span *span)
+static bool may_divide(const struct wal_node *w, const struct span *span)
 {
     return !span->is_indivisible &&
            (!span->has_keys ||
-            (r->cluster != NULL && LOAD_RELAXED(r->cluster->settings.exec_by_group)));
+            (w->cluster != NULL && LOAD_RELAXED(w->cluster->settings.exec_by_group)));
 }
 
 enum scatter_where reach_again(const struct submit_queue *queue, const struct request *exec,
@@ -169,21 +169,21 @@ enum scatter_where reach_again(const struct submit_queue *queue, const struct re
 
     *ret_group = span.group != REACH_NO_GROUP ? span.group : exec->group;
     if (!span.has_groups) return SCATTER_ONE;
-    return may_divide(queue->replica, &span) ? SCATTER_SEVERAL : SCATTER_REFUSED;
+    return may_divide(queue->wal_node, &span) ? SCATTER_SEVERAL : SCATTER_REFUSED;
 }
 
 enum scatter_where divide_classify(const struct submit_queue *queue, const struct call *exec,
                                    uint32_t *ret_group, const char **ret_error)
 {
-    struct replica *r = queue->replica;
+    struct wal_node *w = queue->wal_node;
     struct transaction *t = exec->session->transaction;
 
     *ret_group = 0;
     if (!session_in_multi(exec->session)) return SCATTER_NOWHERE;
-    assign_dbs(r, t);
+    assign_dbs(w, t);
     const struct span span = span_of(queue, t, exec->session->db);
 
-    note_span(r, exec, &span);
+    note_span(w, exec, &span);
     if (!span.has_groups) {
         *ret_group = span.group != REACH_NO_GROUP ? span.group : 0;
         return span.group != REACH_NO_GROUP ||
@@ -191,7 +191,7 @@ enum scatter_where divide_classify(const struct submit_queue *queue, const struc
                    ? SCATTER_ONE
                    : SCATTER_NOWHERE;
     }
-    if (may_divide(r, &span)) return SCATTER_SEVERAL;
+    if (may_divide(w, &span)) return SCATTER_SEVERAL;
     *ret_error = SCATTER_CROSSSLOT;
     return SCATTER_REFUSED;
 }

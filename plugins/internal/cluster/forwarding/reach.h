@@ -24,9 +24,9 @@ struct command_reach {
     struct key_positions keys; /* For REACH_KEYS. */
 };
 
-struct command_reach reach_of(const struct replica *r, const struct queued *q);
+struct command_reach reach_of(const struct wal_node *w, const struct queued *q);
 /* reach_slot() returns the slot of the command's i-th key. */
-uint16_t reach_slot(const struct replica *r, const struct queued *q,
+uint16_t reach_slot(const struct wal_node *w, const struct queued *q,
                     const struct command_reach *reach, uint32_t i);
 /* reach_first_group() returns the group of the transaction's first slot, or REACH_NO_GROUP. */
 uint32_t reach_first_group(const struct submit_queue *queue, const struct transaction *t);

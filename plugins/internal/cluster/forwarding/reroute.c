@@ -57,7 +57,7 @@ static void submit_again(struct submit_queue *queue, struct request *requests)
 static void reopen_group(struct submit_queue *queue, uint32_t group)
 {
     struct queue_routes *routes = &queue->routes;
-    struct group_map *map = &queue->replica->map;
+    struct group_map *map = &queue->wal_node->map;
     const struct group_range range = group_map_range(map, group, queue_depth_of(queue, group));
     struct group_route newest[STORE_PARTITIONS_MAX];
     struct request **last;
@@ -83,7 +83,7 @@ static void reopen_group(struct submit_queue *queue, uint32_t group)
 void reroute(struct submit_queue *queue)
 {
     struct queue_routes *routes = &queue->routes;
-    struct group_map *map = &queue->replica->map;
+    struct group_map *map = &queue->wal_node->map;
 
     if (LOAD_RELAXED(map->version) != routes->version) {
         struct group_route newest[STORE_PARTITIONS_MAX];
@@ -92,7 +92,7 @@ void reroute(struct submit_queue *queue)
         for (uint32_t i = 0; i < map->n_partitions; i++)
             if (newest[i].depth != routes->of[i].depth) reroute_close(routes, routes->of[i].id);
     }
-    for (uint32_t i = group_set_next(&routes->closed, 0); i < REPLICA_IDS_MAX;
+    for (uint32_t i = group_set_next(&routes->closed, 0); i < WAL_NODE_IDS_MAX;
          i = group_set_next(&routes->closed, i + 1))
         if (routes->n_out[i] == 0) reopen_group(queue, i);
 }

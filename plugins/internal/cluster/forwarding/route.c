@@ -47,7 +47,7 @@ static struct forward_target route_target(struct group *group, uint64_t boot_ms,
     const struct forward_sessions *all = &group->member->sessions;
 
     if (member_leads(group))
-        return (struct forward_target){group->replica->self, raft_term(group->raft), 0};
+        return (struct forward_target){group->wal_node->self, raft_term(group->raft), 0};
     struct leader_hint hint = leader_with_term(cluster_of(group), group->index);
 
     if (hint.id == 0 && hint.term == all->target.term) hint.id = all->target.id;
@@ -55,7 +55,7 @@ static struct forward_target route_target(struct group *group, uint64_t boot_ms,
 
     if (!peer_is_linked(peer) || (hint.id == all->refused.id && hint.term == all->refused.term))
         return (struct forward_target){0};
-    const struct forward_target target = {hint.id, hint.term, LOAD_RELAXED(peer->epoch)};
+    const struct forward_target target = {hint.id, hint.term, LOAD_RELAXED(peer->connection_id)};
 
     if (peer_reachable(peer)) return target;
     *ret_is_suspected = forward_awaits_suspect(group, target, boot_ms);
@@ -212,7 +212,7 @@ static void answer_lost(const struct step *step, struct request *request)
 static void invalidate_all(const struct step *step)
 {
     struct partition *p =
-        store_partition(step->queue->replica->store, step->group->first_partition);
+        store_partition(step->queue->wal_node->store, step->group->first_partition);
 
     observer_changed_all(p);
 }
@@ -304,7 +304,7 @@ static const char *majority_refusal(const struct group *group)
     const struct voters *voters = &group->member->voters;
     uint32_t n_usable = voters->self, n_faults = 0;
 
-    if (!LOAD_RELAXED(group->replica->majority_at_fault)) return NULL;
+    if (!LOAD_RELAXED(group->wal_node->majority_at_fault)) return NULL;
     for (uint32_t i = 0; i < voters->n_others; i++) {
         const struct peer *peer = peer_of_id(cluster_of(group), voters->others[i]);
 
@@ -320,16 +320,16 @@ static const char *majority_refusal(const struct group *group)
  * own node or of the other members. */
 static void step_check_wal(struct step *step, char *why, size_t capacity)
 {
-    struct replica *r = step->queue->replica;
-    uint64_t waited_ms = LOAD_RELAXED(r->limits.waited_ms);
+    struct wal_node *w = step->queue->wal_node;
+    uint64_t waited_ms = LOAD_RELAXED(w->limits.waited_ms);
 
-    step->refusal = replica_refusal(r, why, capacity);
+    step->refusal = wal_node_refusal(w, why, capacity);
     if (step->refusal == NULL) step->refusal = majority_refusal(step->group);
-    step->writes_wait = step->refusal == NULL && replica_writes_wait(r);
-    if (step->writes_wait) STORE_RELAXED(r->limits.waited_ms, waited_ms = step->boot_ms);
+    step->writes_wait = step->refusal == NULL && wal_node_writes_wait(w);
+    if (step->writes_wait) STORE_RELAXED(w->limits.waited_ms, waited_ms = step->boot_ms);
     step->delayed = waited_ms != 0 && step->boot_ms <= waited_ms + SNAPSHOT_RECENT_MS;
     /* A leader with a stalled disk is about to hand over, and its successor takes the writes. */
-    if (LOAD_RELAXED(r->disk_stalled) && !replica_is_blocked(r) && !LOAD_RELAXED(r->stopping)) {
+    if (LOAD_RELAXED(w->disk_stalled) && !wal_node_is_blocked(w) && !LOAD_RELAXED(w->stopping)) {
         step->refusal = NULL;
         step->writes_wait = true;
     }
@@ -500,7 +500,7 @@ void route(struct submit_queue *queue, struct group *group, struct request_list 
 
 void route_ticket_done(struct submit_queue *queue, struct request *ticket)
 {
-    struct group *group = &queue->replica->groups[ticket->group];
+    struct group *group = &queue->wal_node->groups[ticket->group];
     bool was_refusable = mem_set_refusable(false);
     struct request *left = local_reads_run(queue, group, read_ticket_of(ticket));
 

@@ -39,8 +39,8 @@ struct plan {
     struct request *again; /* The request that is to become the parent, or NULL for a new one. */
     bool is_fanned_out;    /* As in struct request. */
     struct partition_set scope; /* For SCAN, as in struct scatter. */
-    uint16_t groups[2 * REPLICA_GROUPS_MAX];
-    uint32_t n_keys[REPLICA_GROUPS_MAX]; /* Number of keys in each part. */
+    uint16_t groups[2 * WAL_NODE_GROUPS_MAX];
+    uint32_t n_keys[WAL_NODE_GROUPS_MAX]; /* Number of keys in each part. */
 };
 
 static struct scatter *scatter_new(const struct split *split, uint32_t n_parts, uint32_t n_keys)
@@ -121,14 +121,14 @@ static enum execute_action scatter_send(struct submit_queue *queue, struct call 
 static void plan_keys(const struct submit_queue *queue, const struct call *call, uint32_t step,
                       uint32_t n_keys, uint16_t *order, struct plan *plan)
 {
-    struct replica *r = queue->replica;
-    uint16_t part_of[REPLICA_GROUPS_MAX];
+    struct wal_node *w = queue->wal_node;
+    uint16_t part_of[WAL_NODE_GROUPS_MAX];
 
     memset(part_of, 0xff, sizeof part_of);
     plan->n_parts = 0;
     for (uint32_t i = 0; i < n_keys; i++) {
         struct loom_slice name = call->argv[(uint32_t)call->command->first_key + i * step];
-        uint32_t group = queue_group_of_slot(queue, store_slot(r->store, name, call->session->db));
+        uint32_t group = queue_group_of_slot(queue, store_slot(w->store, name, call->session->db));
 
         if (part_of[group] == 0xffff) {
             part_of[group] = (uint16_t)plan->n_parts;
@@ -145,7 +145,7 @@ static void plan_keys(const struct submit_queue *queue, const struct call *call,
 struct part_arguments {
     struct loom_slice *argv;
     struct blob **blobs; /* NULL if the command has no blobs. */
-    uint32_t from[REPLICA_GROUPS_MAX], n[REPLICA_GROUPS_MAX];
+    uint32_t from[WAL_NODE_GROUPS_MAX], n[WAL_NODE_GROUPS_MAX];
 };
 
 static void add_arguments(struct part_arguments *w, uint32_t part, const struct call *call,
@@ -263,15 +263,15 @@ static enum execute_action end_scan(struct submit_queue *queue, struct call *cal
 
 /* group_of_cursor() returns the group that a cursor is in or, if that group is not in scope, the
  * next group in scope. A group that receives another group's cursor scans from its beginning. The
- * function returns REPLICA_IDS_MAX if no group remains. */
+ * function returns WAL_NODE_IDS_MAX if no group remains. */
 static uint32_t group_of_cursor(const struct submit_queue *queue, uint64_t cursor,
                                 const struct partition_set *scope)
 {
-    uint32_t n = queue->replica->map.n_partitions;
+    uint32_t n = queue->wal_node->map.n_partitions;
     uint32_t i = (cursor >> CURSOR_RANGE_SHIFT & (CURSOR_RANGES - 1)) * n / CURSOR_RANGES;
 
     while (i < n && !(scope->bits[i / 64] >> (i % 64) & 1)) i++;
-    return i < n ? queue->routes.of[i].id : REPLICA_IDS_MAX;
+    return i < n ? queue->routes.of[i].id : WAL_NODE_IDS_MAX;
 }
 
 static enum execute_action by_cursor(struct submit_queue *queue, struct call *call,
@@ -281,11 +281,11 @@ static enum execute_action by_cursor(struct submit_queue *queue, struct call *ca
     struct plan plan = {.n_parts = 1};
     uint64_t cursor = 0;
 
-    for (uint32_t i = 0; i < queue->replica->map.n_partitions; i++)
+    for (uint32_t i = 0; i < queue->wal_node->map.n_partitions; i++)
         if (group_set_has(&scope, queue->routes.of[i].id)) partition_set_add(&plan.scope, i);
     bytes_to_u64(call->argv[1], &cursor);
     plan.groups[0] = (uint16_t)group_of_cursor(queue, cursor, &plan.scope);
-    if (plan.groups[0] == REPLICA_IDS_MAX) return end_scan(queue, call, ret);
+    if (plan.groups[0] == WAL_NODE_IDS_MAX) return end_scan(queue, call, ret);
     call->session->in_steps = queue->routes.n_groups > 1;
     return same_to_all(queue, call, split, &plan, ret);
 }
@@ -324,7 +324,7 @@ static struct request *next_scan(const struct request *scan, uint64_t n_found, u
  * returns false, and the part holds the final reply. */
 static bool continue_scan(struct submit_queue *queue, struct scatter *scatter)
 {
-    struct replica *r = queue->replica;
+    struct wal_node *w = queue->wal_node;
     struct request *part = scatter->parts[0].request, *next = NULL;
     struct gather_page *page = &scatter->page;
     uint64_t n_before = page->n;
@@ -334,9 +334,9 @@ static bool continue_scan(struct submit_queue *queue, struct scatter *scatter)
     if (gather_page_add(page, &queue->reply)) {
         uint32_t group = group_of_cursor(queue, page->cursor, &scatter->scope);
 
-        if (group == REPLICA_IDS_MAX) page->cursor = 0;
+        if (group == WAL_NODE_IDS_MAX) page->cursor = 0;
         bool has_next_group = page->cursor != 0 && scatter->is_in_steps &&
-                              r->groups[group].first_partition > part->first_partition;
+                              w->groups[group].first_partition > part->first_partition;
 
         if (has_next_group && reply_waiting(&page->keys) < PAGE_BYTES)
             next = next_scan(part, page->n - n_before, page->cursor);
@@ -357,26 +357,26 @@ static bool continue_scan(struct submit_queue *queue, struct scatter *scatter)
 
 struct group_set scatter_scope(const struct submit_queue *queue, bool strict)
 {
-    const struct replica *r = queue->replica;
+    const struct wal_node *w = queue->wal_node;
     struct group_set all = {{0}}, led = {{0}};
 
-    for (uint32_t i = 0; i < r->map.n_partitions; i++) {
-        const struct group *group = &r->groups[queue->routes.of[i].id];
+    for (uint32_t i = 0; i < w->map.n_partitions; i++) {
+        const struct group *group = &w->groups[queue->routes.of[i].id];
 
         group_set_add(&all, group->index);
-        if (strict && r->sequencer->leads(group)) group_set_add(&led, group->index);
+        if (strict && w->sequencer->leads(group)) group_set_add(&led, group->index);
     }
     return group_set_count(&led) > 0 ? led : all;
 }
 
 bool scatter_misses_group(const struct submit_queue *queue, const struct group_set *scope)
 {
-    struct cluster *c = queue->replica->cluster;
+    struct cluster *c = queue->wal_node->cluster;
     bool misses = false;
 
     if (c == NULL || group_set_count(scope) == queue->routes.n_groups) return false;
     pthread_mutex_lock(&c->lock);
-    for (uint32_t i = 0; !misses && i < queue->replica->map.n_partitions; i++) {
+    for (uint32_t i = 0; !misses && i < queue->wal_node->map.n_partitions; i++) {
         uint32_t group = queue->routes.of[i].id;
         uint64_t leader = c->leaders[group].id;
 
@@ -392,7 +392,7 @@ bool scatter_awaits_leader(const struct submit_queue *queue, struct call *call,
 {
     call->postponed =
         scatter_misses_group(queue, scope) &&
-        call->executor->waited_ns / 1000000 < queue->replica->cluster->settings.wait_ms;
+        call->executor->waited_ns / 1000000 < queue->wal_node->cluster->settings.wait_ms;
     return call->postponed;
 }
 
@@ -402,7 +402,7 @@ static enum execute_action by_groups(struct submit_queue *queue, struct call *ca
 {
     struct plan plan = {.again = again, .is_fanned_out = strict};
 
-    for (uint32_t i = group_set_next(&scope, 0); i < REPLICA_IDS_MAX;
+    for (uint32_t i = group_set_next(&scope, 0); i < WAL_NODE_IDS_MAX;
          i = group_set_next(&scope, i + 1)) {
         plan.groups[plan.n_parts++] = (uint16_t)i;
         /* RANDOMKEY has a second part for each group that counts its keys, so that the choice is
@@ -481,7 +481,7 @@ void scatter_again(struct submit_queue *queue, struct request *request)
                               .permissions = request->permissions};
     struct call call = {.command = request->command,
                         .executor = queue->executor,
-                        .store = queue->replica->store,
+                        .store = queue->wal_node->store,
                         .session = &session,
                         .reply = &queue->reply,
                         .argc = request->argc,

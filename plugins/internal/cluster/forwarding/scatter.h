@@ -104,7 +104,7 @@ bool scatter_awaits_leader(const struct submit_queue *queue, struct call *call,
                            const struct group_set *scope);
 /* scatter_stays_in_db() is for a command without keys. It returns true if db is unsharded and the
  * command needs only the group of that database. */
-bool scatter_stays_in_db(const struct replica *r, const struct command *command, uint8_t db);
+bool scatter_stays_in_db(const struct wal_node *w, const struct command *command, uint8_t db);
 /* scatter_cursor_slot() finds the slot of a SCAN cursor, or returns false if it is invalid. */
 bool scatter_cursor_slot(struct loom_slice text, uint16_t *ret);
 /* scatter_has_whole_steps() returns false if a key lacks its value. The call reports that. */

@@ -82,7 +82,7 @@ struct spread {
  * invalid. */
 static bool spread_of(const struct submit_queue *queue, const struct call *call, struct spread *ret)
 {
-    struct replica *r = queue->replica;
+    struct wal_node *w = queue->wal_node;
     const struct command *c = call->command;
     struct key_positions keys;
 
@@ -91,7 +91,7 @@ static bool spread_of(const struct submit_queue *queue, const struct call *call,
     if (keys.n == 0 || !scatter_has_whole_steps(c, call->argc, &keys)) return false;
     for (uint32_t i = 0; i < ret->n_keys; i++) {
         struct loom_slice name = call->argv[key_positions_at(&keys, i)];
-        uint16_t slot = store_slot(r->store, name, call->session->db);
+        uint16_t slot = store_slot(w->store, name, call->session->db);
 
         if (name.len > STORE_KEY_MAX) return false;
         if (i == 0) ret->first_slot = slot;
@@ -103,9 +103,9 @@ static bool spread_of(const struct submit_queue *queue, const struct call *call,
     return true;
 }
 
-bool scatter_stays_in_db(const struct replica *r, const struct command *command, uint8_t db)
+bool scatter_stays_in_db(const struct wal_node *w, const struct command *command, uint8_t db)
 {
-    if (!(store_unsharded(r->store) >> db & 1)) return false;
+    if (!(store_unsharded(w->store) >> db & 1)) return false;
     if (command->flags & COMMAND_SCRIPT) return command->first_key != 0;
     return command->first_key == 0 && command->shape != SHAPE_ALL_DBS &&
            command->shape != SHAPE_TWO_DBS && scatter_split_of(command) != NULL;
@@ -145,7 +145,7 @@ static enum scatter_where classify_keyless(const struct submit_queue *queue,
 enum scatter_where scatter_classify(const struct submit_queue *queue, const struct call *call,
                                     bool strict, uint32_t *ret_group, const char **ret_error)
 {
-    struct replica *r = queue->replica;
+    struct wal_node *w = queue->wal_node;
     const struct split *split;
     struct spread spread;
 
@@ -154,12 +154,12 @@ enum scatter_where scatter_classify(const struct submit_queue *queue, const stru
 
     /* SWAPDB uses all slots and cannot be divided, so a split would break it. */
     if (call->command->shape == SHAPE_TWO_DBS)
-        store_note_cross_slot(r->store, call->session->db, call->command->name, call->now_ms);
+        store_note_cross_slot(w->store, call->session->db, call->command->name, call->now_ms);
     /* A cluster-aware client adds up the replies of all nodes, so a read must not ignore that. */
     bool may_use_one_group =
         !has_keys && (!strict || (call->command->flags & (COMMAND_SCRIPT | COMMAND_WRITE)));
 
-    if (may_use_one_group && scatter_stays_in_db(r, call->command, call->session->db)) {
+    if (may_use_one_group && scatter_stays_in_db(w, call->command, call->session->db)) {
         *ret_group = queue_group_of_slot(queue, STORE_UNSHARDED_SLOT(call->session->db));
         return SCATTER_ONE;
     }
@@ -171,12 +171,12 @@ enum scatter_where scatter_classify(const struct submit_queue *queue, const stru
     if (!spread.slots) return SCATTER_ONE;
     split = scatter_split_of(call->command);
     if (split == NULL)
-        store_note_cross_slot(r->store, call->session->db, call->command->name, call->now_ms);
+        store_note_cross_slot(w->store, call->session->db, call->command->name, call->now_ms);
     if (split == NULL && pop_is_divisible(call->command))
-        __atomic_fetch_add(&store_cross_slot(r->store, call->session->db)->n_divisible, 1,
+        __atomic_fetch_add(&store_cross_slot(w->store, call->session->db)->n_divisible, 1,
                            __ATOMIC_RELAXED);
     if (!spread.groups) return SCATTER_ONE;
-    if ((split == NULL && !pop_may_divide(r, call->command)) || strict) {
+    if ((split == NULL && !pop_may_divide(w, call->command)) || strict) {
         *ret_error = SCATTER_CROSSSLOT;
         return SCATTER_REFUSED;
     }
@@ -185,7 +185,7 @@ enum scatter_where scatter_classify(const struct submit_queue *queue, const stru
 
 static bool covers_slot(const struct request *request, uint16_t slot)
 {
-    const struct partition *p = store_partition_of_slot(request->queue->replica->store, slot);
+    const struct partition *p = store_partition_of_slot(request->queue->wal_node->store, slot);
 
     return p->index - request->first_partition < request->n_partitions;
 }
@@ -202,10 +202,11 @@ enum scatter_where scatter_classify_again(const struct request *request, const s
         slot = request->key.slot;
     } else if (call->command->first_key != 0 && spread_of(queue, call, &spread)) {
         if (spread.groups)
-            return split != NULL || pop_may_divide(queue->replica, call->command) ? SCATTER_SEVERAL
-                                                                                  : SCATTER_REFUSED;
+            return split != NULL || pop_may_divide(queue->wal_node, call->command)
+                       ? SCATTER_SEVERAL
+                       : SCATTER_REFUSED;
         slot = spread.first_slot;
-    } else if (!scatter_stays_in_db(queue->replica, call->command, request->db) ||
+    } else if (!scatter_stays_in_db(queue->wal_node, call->command, request->db) ||
                !covers_slot(request, slot)) {
         if (call->command->first_key != 0) return SCATTER_ONE;
         if (split == NULL || split->by != BY_CURSOR)

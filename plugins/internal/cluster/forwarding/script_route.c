@@ -36,7 +36,7 @@ bool script_is_keyless(const struct submit_queue *queue, const struct call *call
 
     if (!(t->flags & COMMAND_SCRIPT) || t->watched.n > 0) return false;
     for (const struct queued *q = t->first; q != NULL; q = q->next) {
-        if (reach_of(queue->replica, q).kind != REACH_ANY) return false;
+        if (reach_of(queue->wal_node, q).kind != REACH_ANY) return false;
         has_script |= command_runs_script(q->command);
     }
     return has_script;
@@ -45,7 +45,7 @@ bool script_is_keyless(const struct submit_queue *queue, const struct call *call
 bool script_may_move(const struct submit_queue *queue, const struct call *call)
 {
     return queue->routes.n_groups > 1 &&
-           !scatter_stays_in_db(queue->replica, call->command, call->session->db);
+           !scatter_stays_in_db(queue->wal_node, call->command, call->session->db);
 }
 
 /* ---- attempts -------------------------------------------------------------------------------- */
@@ -56,7 +56,7 @@ struct request *script_request(struct submit_queue *queue, struct call *call, bo
     struct group_set groups;
     struct request *request = call_is_exec(call) ? submit_queue_exec(queue, call, &groups)
                                                  : submit_queue_request(queue, call, NULL, ret);
-    const uint64_t unique[] = {queue->replica->self, call->session->id, ++queue->n_scripts};
+    const uint64_t unique[] = {queue->wal_node->self, call->session->id, ++queue->n_scripts};
 
     if (request == NULL) return NULL;
     request->is_attempt = true;
@@ -65,7 +65,7 @@ struct request *script_request(struct submit_queue *queue, struct call *call, bo
         .history.is_guess = waits && script_may_move(queue, call),
         .is_exclusive = waits,
         .may_read_here = call->session->readonly && !call->session->tracks && !call_is_exec(call) &&
-                         waits && !cluster_is_cache(queue->replica->cluster)};
+                         waits && !cluster_is_cache(queue->wal_node->cluster)};
     call->session->in_steps = waits;
     queue->now_ms = call->now_ms;
     return *ret = request;
@@ -75,7 +75,7 @@ struct request *script_request(struct submit_queue *queue, struct call *call, bo
 static bool is_readable_copy(const void *arg)
 {
     const struct request *request = arg;
-    const struct group *group = &request->queue->replica->groups[request->group];
+    const struct group *group = &request->queue->wal_node->groups[request->group];
 
     return follower_is_fresh(group, clock_boot_ms()) && store_log_is_quiet(&group->log) &&
            __atomic_load_n(&group->depth, __ATOMIC_ACQUIRE) == request->depth;
@@ -84,13 +84,13 @@ static bool is_readable_copy(const void *arg)
 /* attempt_on_follower() returns false, and does nothing, unless this node may run the script. */
 static bool attempt_on_follower(struct submit_queue *queue, struct request *request, uint32_t index)
 {
-    const struct group *group = &queue->replica->groups[index];
+    const struct group *group = &queue->wal_node->groups[index];
     struct script_scope scope = {.is_readable = is_readable_copy, .arg = request};
 
     if (!request->script.may_read_here || member_leads(group)) return false;
     request_route(request, index);
     if (!is_readable_copy(request)) return false;
-    read_report_enable(queue->replica->cluster, queue->now_ms);
+    read_report_enable(queue->wal_node->cluster, queue->now_ms);
     script_scope = &scope;
     request_execute(queue, request, NULL, queue->now_ms);
     script_scope = NULL;
@@ -138,16 +138,16 @@ static struct request *finish_script(struct submit_queue *queue, struct request 
  * false if the script has no key for that error, or if no leader is known. */
 static bool describe_leader(const struct request *request, char *why, size_t capacity)
 {
-    struct replica *r = request->queue->replica;
-    const struct peer *peer = peer_of_id(r->cluster, leader_of(r->cluster, request->group));
+    struct wal_node *w = request->queue->wal_node;
+    const struct peer *peer = peer_of_id(w->cluster, leader_of(w->cluster, request->group));
     struct session session = {.db = request->db};
     const struct call call = {.command = request->command,
-                              .store = r->store,
+                              .store = w->store,
                               .session = &session,
                               .argc = request->argc,
                               .argv = request->argv};
 
-    return peer_reachable(peer) && submit_describe_move(r->cluster, &call, peer, why, capacity);
+    return peer_reachable(peer) && submit_describe_move(w->cluster, &call, peer, why, capacity);
 }
 
 /* make_new() removes the traces of an attempt, so that the request counts as never sent. */

@@ -28,7 +28,7 @@ const char *slow_command_refusal(const struct group *group)
         watch->n_steps != LOAD_RELAXED(group->worker.n_steps))
         return NULL;
     const char *error =
-        unit_busy_error(store_partition(group->replica->store, group->first_partition));
+        unit_busy_error(store_partition(group->wal_node->store, group->first_partition));
 
     return error != NULL ? error : unit_busy_text(UNIT_COMMAND);
 }
@@ -51,7 +51,7 @@ static void note_slow(struct cluster *c, uint64_t now_ms)
  * its threads. */
 static void extend_deadlines(struct cluster *c, uint64_t leader, uint64_t now_ms)
 {
-    DATA_GROUPS_EACH (i, c->replica) {
+    DATA_GROUPS_EACH (i, c->wal_node) {
         struct group *group = cluster_group_at(c, i);
 
         if (group->member == NULL) continue;
@@ -59,7 +59,7 @@ static void extend_deadlines(struct cluster *c, uint64_t leader, uint64_t now_ms
 
         pthread_mutex_lock(&group->lock);
         if (all->target.id == leader) all->slow_ms = now_ms;
-        if (i == 0 && (all->target.id == leader || leader == c->replica->self))
+        if (i == 0 && (all->target.id == leader || leader == c->wal_node->self))
             note_slow(c, now_ms);
         pthread_mutex_unlock(&group->lock);
     }
@@ -76,7 +76,7 @@ int slow_command_receive(void *cluster, struct loom_slice message)
     struct group *group = cluster_group_at(c, (uint32_t)index);
 
     extend_deadlines(c, leader, clock_boot_ms());
-    if (node != c->replica->self || group->member == NULL) return 0;
+    if (node != c->wal_node->self || group->member == NULL) return 0;
     pthread_mutex_lock(&group->lock);
     if (group->member->sessions.target.id == leader) forward_mark_slow(group, number);
     pthread_mutex_unlock(&group->lock);
@@ -89,8 +89,8 @@ static void announce_slow(struct cluster *c, const struct group *group, uint64_t
     char at[8 + 2 + 8 + 8];
     struct pack p = pack_into(at, sizeof at);
 
-    extend_deadlines(c, c->replica->self, now_ms);
-    pack_u64(&p, c->replica->self);
+    extend_deadlines(c, c->wal_node->self, now_ms);
+    pack_u64(&p, c->wal_node->self);
     pack_u16(&p, group->index);
     pack_u64(&p, node);
     pack_u64(&p, number);
@@ -118,7 +118,7 @@ static bool is_slow_batch_unresolved(const struct group *group)
 
     return watch->batch_ms >= FORWARD_SLOW_MS && oldest != NULL && !oldest->is_abandoned &&
            oldest->effects.number <= watch->batch &&
-           !LOAD_RELAXED(group->replica->majority_at_fault);
+           !LOAD_RELAXED(group->wal_node->majority_at_fault);
 }
 
 static void watch_batch(struct group *group, uint64_t gap_ms)
@@ -126,7 +126,7 @@ static void watch_batch(struct group *group, uint64_t gap_ms)
     struct slow_watch_state *watch = &group->member->sessions.watch;
 
     watch->has_batch = group->open != NULL || (member_unproposed(group) != NULL &&
-                                               !LOAD_RELAXED(group->replica->majority_at_fault));
+                                               !LOAD_RELAXED(group->wal_node->majority_at_fault));
     if ((watch->has_batch && watch->batch == group->last_batch) ||
         is_slow_batch_unresolved(group)) {
         watch->batch_ms += gap_ms;
@@ -246,11 +246,11 @@ static void watch_read(struct cluster *c, struct queue_reads *reads, uint64_t no
 
 uint64_t slow_command_poll_reads(struct cluster *c, uint64_t now_ms)
 {
-    uint32_t n = __atomic_load_n(&c->replica->n_queues, __ATOMIC_ACQUIRE);
+    uint32_t n = __atomic_load_n(&c->wal_node->n_queues, __ATOMIC_ACQUIRE);
 
     if (now_ms >= c->reads_polled_ms + POLL_MS) {
         c->has_running_read = false;
-        for (uint32_t i = 0; i < n; i++) watch_read(c, &c->replica->queues[i]->reads, now_ms);
+        for (uint32_t i = 0; i < n; i++) watch_read(c, &c->wal_node->queues[i]->reads, now_ms);
         c->reads_polled_ms = now_ms;
     }
     return c->has_running_read ? c->reads_polled_ms + POLL_MS : UINT64_MAX;

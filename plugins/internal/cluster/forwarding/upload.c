@@ -102,7 +102,7 @@ static void upload_chunk(struct submit_queue *queue, struct upload *upload)
     const struct request *request = upload->request;
     bool is_waiting = upload->n_attempts > 0 && upload->sent.offset == 0;
     size_t capacity =
-        STAGE_HEADS_BYTES + (is_waiting ? 1 : upload_chunk_bytes(queue->replica->cluster));
+        STAGE_HEADS_BYTES + (is_waiting ? 1 : upload_chunk_bytes(queue->wal_node->cluster));
     struct request *chunk = request_new_chunk(queue, slice_of(NULL, capacity));
 
     if (chunk == NULL) {
@@ -126,13 +126,13 @@ static void upload_chunk(struct submit_queue *queue, struct upload *upload)
 bool upload_begin(struct submit_queue *queue, const struct call *call, struct request *request,
                   uint32_t group)
 {
-    const struct cluster *c = queue->replica->cluster;
+    const struct cluster *c = queue->wal_node->cluster;
     struct upload *upload;
 
     if (c == NULL || !request->logged || !upload_is_large(c, request->bytes)) return false;
     upload = mem_alloc(MEM_CONN, sizeof *upload);
     struct staged *values = mem_zalloc(MEM_LOG, sizeof *values);
-    uint64_t max_bytes = store_max_memory(queue->replica->store);
+    uint64_t max_bytes = store_max_memory(queue->wal_node->store);
     bool is_out_of_memory = upload == NULL || values == NULL;
 
     if (is_out_of_memory || !walk_values(c, request, values) ||
@@ -153,7 +153,7 @@ bool upload_begin(struct submit_queue *queue, const struct call *call, struct re
     /* The leader would refuse the command too, but only after every member had staged all of its
      * values. */
     if (max_bytes != 0 && values->bytes > max_bytes)
-        refuse_upload(queue, upload, call_over_limit_text(queue->replica->store, request->db));
+        refuse_upload(queue, upload, call_over_limit_text(queue->wal_node->store, request->db));
     else upload_chunk(queue, upload);
     return true;
 }

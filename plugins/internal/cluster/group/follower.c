@@ -83,7 +83,7 @@ bool follower_is_fresh(const struct group *group, uint64_t now_ms)
     return LOAD_RELAXED(m->voters.belongs) && !member_installing(m) &&
            !check_is_quarantined(group) &&
            LOAD_ACQUIRE(m->staleness.fresh_ms) +
-                   group->replica->cluster->settings.max_staleness_ms >=
+                   group->wal_node->cluster->settings.max_staleness_ms >=
                now_ms;
 }
 
@@ -210,7 +210,7 @@ static void commit_entry(struct group *group, uint64_t index, uint64_t index_ter
         return;
     rc = raft_receive(group->raft, &heartbeat, clock_boot_ms(), &update, &error);
     if (rc == 0) member_handle_ready(group, &update);
-    else if (rc != LOOM_E_INVALID) replica_broken(group->replica, &error);
+    else if (rc != LOOM_E_INVALID) wal_node_broken(group->wal_node, &error);
 }
 
 void follower_commit(struct group *group)
@@ -282,12 +282,12 @@ void follower_answer(const struct group *group, struct peer *peer, uint64_t numb
     pack_u64(&p, unix_ms);
     pack_u64(&p, safe_ms);
     peer_send_control(peer, LINK_READ, packed(&p));
-    cluster_wake(group->replica->cluster);
+    cluster_wake(group->wal_node->cluster);
 }
 
 void follower_announce_commit(struct group *group)
 {
-    struct cluster *c = group->replica->cluster;
+    struct cluster *c = group->wal_node->cluster;
     struct follower *f = &group->member->follower;
     char at[24];
     struct pack p = pack_into(at, sizeof at);
@@ -295,7 +295,7 @@ void follower_announce_commit(struct group *group)
 
     if (!has_news || group->member->is_membership_group || !member_leads(group)) return;
     uint64_t now_ms = LOAD_RELAXED(c->now_ms);
-    bool to_voters = waiters_expected(group->replica->store) ||
+    bool to_voters = waiters_expected(group->wal_node->store) ||
                      now_ms < LOAD_RELAXED(f->readonly_until_ms) || share_note_change(group);
 
     if (!to_voters && group->member->voters.n_learners == 0) return;

@@ -42,7 +42,7 @@ struct forward_session {
  * connection. */
 struct forward_target {
     uint64_t id; /* Node id of the leader, or 0 if no leader is reachable. */
-    uint64_t term, epoch;
+    uint64_t term, connection_id;
 };
 
 /* The forwarding sessions of one group. A zeroed struct is empty. */

@@ -20,10 +20,10 @@
 /* Payload bytes cached for each group. A node with a single group caches four times as much. */
 #define CACHE_BYTES (8u << 20)
 
-static uint64_t cache_bytes_of(const struct replica *r)
+static uint64_t cache_bytes_of(const struct wal_node *w)
 {
-    if (r->settings.cache_bytes != 0) return r->settings.cache_bytes / replica_n_groups(r);
-    return replica_n_groups(r) == 1 ? 4 * CACHE_BYTES : CACHE_BYTES;
+    if (w->settings.cache_bytes != 0) return w->settings.cache_bytes / wal_node_n_groups(w);
+    return wal_node_n_groups(w) == 1 ? 4 * CACHE_BYTES : CACHE_BYTES;
 }
 #define VOTERS_MIN 1u /* Operators may shrink a group to one voter with loomctl cluster. */
 
@@ -32,19 +32,19 @@ static uint64_t cache_bytes_of(const struct replica *r)
 static int open_raft(struct group *group, const struct raft_boot *boot, struct raft_update *update,
                      struct error *error)
 {
-    struct replica *r = group->replica;
-    const struct cluster_settings *s = &r->cluster->settings;
+    struct wal_node *w = group->wal_node;
+    const struct cluster_settings *s = &w->cluster->settings;
     struct raft_settings settings = {.group = group->index,
-                                     .self = r->self,
+                                     .self = w->self,
                                      .election_ms = s->election_ms,
                                      .heartbeat_ms = s->heartbeat_ms,
                                      .voters_min = VOTERS_MIN,
-                                     .has_never_left = group->index > replica_membership_id(r) &&
+                                     .has_never_left = group->index > wal_node_membership_id(w) &&
                                                        !group->has_left};
     int rc;
 
     random_entropy(&settings.seed, sizeof settings.seed);
-    snprintf(settings.address, sizeof settings.address, "%s", r->node_id);
+    snprintf(settings.address, sizeof settings.address, "%s", w->node_id);
     rc = raft_open(&settings, &group->raft, error);
     if (rc == 0) rc = raft_start(group->raft, boot, clock_boot_ms(), update, error);
     return rc;
@@ -58,10 +58,10 @@ static struct member *member_new(struct group *group, struct error *error)
         error_set(error, LOOM_E_NOMEM, "cannot open Raft group %u: out of memory", group->index);
         return NULL;
     }
-    entry_cache_init(&m->cache, cache_bytes_of(group->replica));
+    entry_cache_init(&m->cache, cache_bytes_of(group->wal_node));
     m->outbox.held_last = &m->outbox.held;
     m->reads.last = &m->reads.first;
-    m->is_membership_group = group->index == replica_membership_id(group->replica);
+    m->is_membership_group = group->index == wal_node_membership_id(group->wal_node);
     return m;
 }
 
@@ -106,7 +106,7 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
 int member_bootstrap(struct group *group, const struct raft_config *config, uint64_t term,
                      struct error *error)
 {
-    struct replica *r = group->replica;
+    struct wal_node *w = group->wal_node;
     char payload[8192];
     size_t bytes = raft_config_encode(config, payload, sizeof payload);
     struct wal_frame frames[2] = {
@@ -125,7 +125,7 @@ int member_bootstrap(struct group *group, const struct raft_config *config, uint
         return error_set(error, LOOM_E_LIMIT,
                          "cannot bootstrap Raft group %u: the configuration has too many members",
                          group->index);
-    if (replica_write_durably(r, frames, 2, error) != 0) return LOOM_E_IO;
+    if (wal_node_write_durably(w, frames, 2, error) != 0) return LOOM_E_IO;
     boot.positions = &frames[1].position;
     boot.batch_positions = &frames[0].position;
     stall_lock(&group->lock);
@@ -279,7 +279,7 @@ static int member_step(struct group *group, struct peer *peer, const struct mess
     rc = raft_receive(group->raft, &in->message, now_ms, &update, error);
     if (rc == LOOM_E_INVALID) return rc;
     if (rc != 0) {
-        replica_broken(group->replica, error);
+        wal_node_broken(group->wal_node, error);
         return rc;
     }
     if (in->message.kind == RAFT_APPEND && in->message.term == raft_term(group->raft)) {
@@ -356,7 +356,7 @@ static void continue_handover(struct group *group, uint64_t now_ms)
     int rc = begin_transfer(group, handover->id, now_ms, &error);
     bool is_refusal = rc == LOOM_E_BUSY || rc == LOOM_E_STATE || rc == LOOM_E_INVALID;
 
-    if (rc != 0 && !is_refusal) replica_broken(group->replica, &error);
+    if (rc != 0 && !is_refusal) wal_node_broken(group->wal_node, &error);
 }
 
 void member_tick(struct submit_queue *queue, struct group *group, uint64_t now_ms)
@@ -373,7 +373,7 @@ void member_tick(struct submit_queue *queue, struct group *group, uint64_t now_m
     }
     if (group->raft != NULL && now_ms >= group->member->election.deadline_ms) {
         if (raft_tick(group->raft, now_ms, &update, &error) != 0)
-            replica_broken(group->replica, &error);
+            wal_node_broken(group->wal_node, &error);
         else member_handle_ready(group, &update);
     }
     if (group->raft != NULL) {
@@ -435,7 +435,7 @@ int member_transfer_planned(struct submit_queue *queue, struct group *group, uin
 
 int member_forget(struct submit_queue *queue, struct group *group, struct error *error)
 {
-    struct replica *r = group->replica;
+    struct wal_node *w = group->wal_node;
     struct wal_frame reset = {.kind = WAL_RESET, .group = group->index};
     struct member_boot nothing = {0};
     int rc;
@@ -464,8 +464,8 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
     group_clear_sections(group);
     if (group->n_partitions > 0) member_add_job(group, JOB_CLEAR);
     if (group->member->is_membership_group)
-        membership_table_load(r->cluster, slice_of("", 0), NULL);
-    wal_append(r->log, &reset, 1);
+        membership_table_load(w->cluster, slice_of("", 0), NULL);
+    wal_append(w->log, &reset, 1);
     raft_close(group->raft);
     group->raft = NULL;
     group->commit = group->last_index = 0;

@@ -36,9 +36,9 @@ struct outbox {
     uint64_t meta_position;
     struct held_message *held, **held_last;
     size_t n_held, held_bytes;
-    /* For each peer, the range of entries last sent over its connection number `epoch`. */
+    /* For each peer, the range of entries last sent over the connection `connection_id`. */
     struct sent {
-        uint64_t epoch, term, first, last, ms;
+        uint64_t connection_id, term, first, last, ms;
         uint32_t pause_ms; /* Time to wait before these entries are sent again. */
     } sent[CLUSTER_NODES_MAX];
 };
@@ -158,7 +158,7 @@ struct member {
     uint64_t hinted_bytes; /* The value of cache.appended_bytes at that time. */
 };
 
-static inline struct cluster *cluster_of(const struct group *g) { return g->replica->cluster; }
+static inline struct cluster *cluster_of(const struct group *g) { return g->wal_node->cluster; }
 /* member_leads() returns true if this node is the group's leader, is ready, and accepts proposals.
  * Any thread may call this function and member_installing(). */
 static inline bool member_leads(const struct group *g) { return LOAD_ACQUIRE(g->member->leads); }

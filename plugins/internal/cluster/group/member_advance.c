@@ -25,8 +25,8 @@ static void report_durable(struct group *group)
     /* The membership table decides on persistence.sync, and its copies in the files `members` must
      * never be ahead of its log. */
     uint64_t durable = group->member->is_membership_group
-                           ? wal_durable_position(group->replica->log)
-                           : wal_stored_position(group->replica->log);
+                           ? wal_durable_position(group->wal_node->log)
+                           : wal_stored_position(group->wal_node->log);
     uint64_t reported = raft_persisted_index(group->raft), index = reported;
     struct raft_update update;
     struct error error;
@@ -36,7 +36,7 @@ static void report_durable(struct group *group)
         index++;
     if (raft_installing(group->raft) || index <= reported) return;
     if (raft_persisted(group->raft, index, clock_boot_ms(), &update, &error) != 0)
-        replica_broken(group->replica, &error);
+        wal_node_broken(group->wal_node, &error);
     else member_handle_ready(group, &update);
 }
 
@@ -50,10 +50,10 @@ static void write_hint(struct group *group)
     if (group->commit <= m->hinted) return;
     if (group->commit < m->hinted + HINT_EVERY &&
         m->cache.appended_bytes <
-            m->hinted_bytes + HINT_EVERY_BYTES / replica_n_groups(group->replica))
+            m->hinted_bytes + HINT_EVERY_BYTES / wal_node_n_groups(group->wal_node))
         return;
     m->hinted_bytes = m->cache.appended_bytes;
-    wal_append_deferred(group->replica->log, &frame, 1);
+    wal_append_deferred(group->wal_node->log, &frame, 1);
     m->hinted = group->commit;
 }
 
@@ -72,7 +72,7 @@ static bool may_apply_later(const struct group *group)
     return raft_state(group->raft) == RAFT_FOLLOWER && group->head == NULL && m->follower.n == 0 &&
            m->follower.announced_index <= group->applied &&
            group->commit - group->applied < APPLY_DELAY_ENTRIES &&
-           !waiters_expected(group->replica->store);
+           !waiters_expected(group->wal_node->store);
 }
 
 /* entries_are_due() returns true if a worker should be woken for the committed entries. Waking a
@@ -158,7 +158,7 @@ static void trim_cache(struct group *group)
     struct entry_cache *cache = &m->cache;
 
     cache->affordable_bytes =
-        headroom_part(8 * replica_n_groups(group->replica), CACHE_BYTES_MIN, UINT64_MAX);
+        headroom_part(8 * wal_node_n_groups(group->wal_node), CACHE_BYTES_MIN, UINT64_MAX);
     entry_cache_trim(
         cache, (member_is_paused(group) && !m->is_applying ? group->commit : group->applied) + 1);
     if (!m->is_applying && entry_cache_is_overfull(cache)) entry_cache_trim(cache, cache->last + 1);

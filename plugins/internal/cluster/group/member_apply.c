@@ -83,11 +83,11 @@ static bool apply_membership(struct group *group)
     struct error error;
     uint64_t index = group->applied + 1;
 
-    if (entry_cache_payload(&group->member->cache, group->replica->log, group->index, index,
+    if (entry_cache_payload(&group->member->cache, group->wal_node->log, group->index, index,
                             &payload, &error) == 0 &&
         membership_table_apply(cluster_of(group), index, payload, &error) == 0)
         return true;
-    replica_broken(group->replica, &error);
+    wal_node_broken(group->wal_node, &error);
     return false;
 }
 
@@ -170,7 +170,7 @@ static int take_payload(struct group *group, uint64_t first, uint64_t end, struc
         struct loom_slice part;
 
         if (entry_cache_at(cache, i)->type == RAFT_CONFIG) continue;
-        rc = entry_cache_try_payload(cache, group->replica->log, group->index, i, READ_WAIT_MS,
+        rc = entry_cache_try_payload(cache, group->wal_node->log, group->index, i, READ_WAIT_MS,
                                      &part, error);
         if (rc != 0 || part.len == 0) continue;
         if (!is_stable) memcpy(*ret_copy + ret->len, part.data, part.len);
@@ -227,7 +227,7 @@ static int apply_payload(struct submit_queue *queue, struct group *group, uint64
     struct applied applied;
 
     /* The member drops its keys or stops before the kernel kills it, if waiting has not helped. */
-    if (group->member->memory_wait.has_timed_out && !store_can_load(group->replica->store, 0))
+    if (group->member->memory_wait.has_timed_out && !store_can_load(group->wal_node->store, 0))
         return check_drops_keys(group) ? LOOM_E_BUSY : load_memory_error(0, 0, 0, error);
     int rc = apply_entries(group, group->applied + 1, end, is_own, &applied, error);
 
@@ -235,7 +235,7 @@ static int apply_payload(struct submit_queue *queue, struct group *group, uint64
     applied_through(group, end, applied.mismatches);
     if (end % SHARE_SAMPLE_ENTRIES == 0) share_sample(group, end, group->applied_term);
     if (is_own) release_oldest(queue, group);
-    else __atomic_fetch_add(&group->replica->applied, applied.n_records, __ATOMIC_RELAXED);
+    else __atomic_fetch_add(&group->wal_node->applied, applied.n_records, __ATOMIC_RELAXED);
     return 0;
 }
 
@@ -271,7 +271,7 @@ static void retry_later(struct group *group)
  * hardly grown since memory ran out. The evictions that end the shortage are among the entries. */
 static bool may_skip_wait(const struct group *group, uint64_t *start_bytes, uint64_t bytes)
 {
-    const struct store *store = group->replica->store;
+    const struct store *store = group->wal_node->store;
 
     if (member_installing(group->member) || !load_could_evict(store)) return false;
     uint64_t used_bytes = store_used_bytes(store), least_bytes = LOAD_RELAXED(*start_bytes);
@@ -305,7 +305,7 @@ bool member_prepay(struct group *group, uint64_t bytes)
     }
     /* Waiting forever would also hold up the entries that remove data. */
     if (!wait->has_timed_out)
-        LOG_WARN("replica",
+        LOG_WARN("cluster",
                  "not enough memory for replicated data: group %u needs %" PRIu64
                  " bytes, and may now exceed server.process_memory_max. Give this node "
                  "as much memory as the other members",
@@ -322,20 +322,20 @@ static bool prepay_payload(struct group *group, uint64_t end)
     uint64_t bytes = 0;
 
     if (group->member->memory_wait.retry_ms != 0) return false;
-    if (write_awaits_preimages(&group->write_wait, group->replica->store)) {
+    if (write_awaits_preimages(&group->write_wait, group->wal_node->store)) {
         retry_later(group);
         return false;
     }
     for (uint64_t i = group->applied + 1; i <= end; i++) {
         bytes += entry_cache_at(cache, i)->bytes;
         if (entry_cache_at(cache, i)->payload != NULL ||
-            !LOAD_RELAXED(group->replica->disk_stalled))
+            !LOAD_RELAXED(group->wal_node->disk_stalled))
             continue;
         retry_later(group); /* The read would block with the group's lock held. */
         return false;
     }
     /* take_payload() reports any other failure. */
-    if (entry_cache_try_payload(cache, group->replica->log, group->index, group->applied + 1,
+    if (entry_cache_try_payload(cache, group->wal_node->log, group->index, group->applied + 1,
                                 READ_WAIT_MS, &start, &error) == LOOM_E_BUSY) {
         retry_later(group);
         return false;
@@ -365,7 +365,7 @@ bool member_apply(struct submit_queue *queue, struct group *group)
         if (rc != 0) {
             error_wrap(&error, "cannot apply Raft log entry: group %u, entry %" PRIu64,
                        group->index, end);
-            replica_broken(group->replica, &error);
+            wal_node_broken(group->wal_node, &error);
             return false;
         }
         member_pass_committed(queue, group);

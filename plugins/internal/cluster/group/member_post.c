@@ -40,7 +40,7 @@ void member_drop_held(struct member *m)
 
 static bool meta_is_durable(const struct group *group)
 {
-    return wal_durable_position(group->replica->log) >= group->member->outbox.meta_position;
+    return wal_durable_position(group->wal_node->log) >= group->member->outbox.meta_position;
 }
 
 static bool outbox_hold(struct member *m, uint64_t peer, const struct loom_slice *parts, size_t n)
@@ -103,9 +103,9 @@ static int payload_to_send(struct group *group, uint64_t index, struct loom_slic
     struct entry_cache *cache = &group->member->cache;
     const struct cached_entry *at = entry_cache_at(cache, index);
 
-    if (at->payload == NULL && at->bytes > 0 && LOAD_RELAXED(group->replica->disk_stalled))
+    if (at->payload == NULL && at->bytes > 0 && LOAD_RELAXED(group->wal_node->disk_stalled))
         return LOOM_E_BUSY;
-    return entry_cache_try_payload(cache, group->replica->log, group->index, index, SEND_WAIT_MS,
+    return entry_cache_try_payload(cache, group->wal_node->log, group->index, index, SEND_WAIT_MS,
                                    ret, error);
 }
 
@@ -134,7 +134,7 @@ static bool post_chunk(struct group *group, const struct raft_message *message, 
 
         if (rc == 0) continue;
         if (rc != LOOM_E_BUSY)
-            LOG_WARN("replica", "cannot send Raft entries to a peer: %s", error.text);
+            LOG_WARN("cluster", "cannot send Raft entries to a peer: %s", error.text);
         return false;
     }
     return outbox_post(group, message->peer, parts, n_parts);
@@ -169,17 +169,17 @@ static uint32_t count_already_sent(struct sent *sent, const struct peer *peer,
                                    const struct raft_message *message, uint64_t now_ms)
 {
     uint64_t first = message->append.prev_index + 1, last = first + message->append.n - 1;
-    uint64_t epoch = LOAD_RELAXED(peer->epoch);
-    bool again = sent->epoch == epoch && sent->term == message->term && first >= sent->first &&
-                 first <= sent->last;
+    uint64_t connection_id = LOAD_RELAXED(peer->connection_id);
+    bool again = sent->connection_id == connection_id && sent->term == message->term &&
+                 first >= sent->first && first <= sent->last;
     uint64_t until = sent->last < last ? sent->last : last;
 
     if (again && now_ms < sent->ms + sent->pause_ms) {
         if (last > sent->last) sent->last = last;
         return (uint32_t)(until - first + 1);
     }
-    bool continues_range =
-        sent->epoch == epoch && sent->term == message->term && first == sent->last + 1;
+    bool continues_range = sent->connection_id == connection_id && sent->term == message->term &&
+                           first == sent->last + 1;
 
     if (!again && continues_range) {
         sent->last = last;
@@ -187,7 +187,7 @@ static uint32_t count_already_sent(struct sent *sent, const struct peer *peer,
     }
     uint32_t pause_ms = again && first == sent->first ? 2 * sent->pause_ms : RESEND_MIN_MS;
 
-    *sent = (struct sent){.epoch = epoch,
+    *sent = (struct sent){.connection_id = connection_id,
                           .term = message->term,
                           .first = first,
                           .last = last,
@@ -204,7 +204,7 @@ static void post_append(struct group *group, const struct peer *peer,
     uint32_t left = message->append.n;
 
     if (left > 0 && (!entry_cache_has(cache, index + 1) || !entry_cache_has(cache, index + left))) {
-        LOG_WARN("replica",
+        LOG_WARN("cluster",
                  "cannot send Raft entries of group %u: entries %" PRIu64 " to %" PRIu64
                  " are needed, but only %" PRIu64 " to %" PRIu64 " are available",
                  group->index, index + 1, index + left, cache->first, cache->last);
@@ -224,12 +224,12 @@ static void post_append(struct group *group, const struct peer *peer,
         /* The peer rejects this heartbeat after it has read the queue, and so requests the rest. */
         if (n > 0 && link_out_is_backlogged(peer->out, entry_cache_at(cache, index + 1)->bytes)) {
             post_chunk(group, message, index + left, entry_cache_at(cache, index + left)->term, 0);
-            sent->epoch = 0;
+            sent->connection_id = 0;
             return;
         }
         /* The peer would reject the remaining entries after a gap. */
         if (!post_chunk(group, message, index, term, n)) {
-            sent->epoch = 0;
+            sent->connection_id = 0;
             return;
         }
         index += n;

@@ -20,7 +20,7 @@ void member_read_config(struct group *group)
     m->voters.self = false;
     raft_config_latest(group->raft, &config);
     for (uint32_t i = 0; i < config.n; i++) {
-        bool self = config.members[i].id == group->replica->self;
+        bool self = config.members[i].id == group->wal_node->self;
 
         if (self) belongs = true;
         if (config.members[i].role != RAFT_VOTER) continue;
@@ -29,7 +29,7 @@ void member_read_config(struct group *group)
     }
     m->voters.n_learners = 0;
     for (const struct raft_member *at = config.members; at < config.members + config.n; at++)
-        if (at->role != RAFT_VOTER && at->id != group->replica->self)
+        if (at->role != RAFT_VOTER && at->id != group->wal_node->self)
             m->voters.others[m->voters.n_others + m->voters.n_learners++] = at->id;
     STORE_RELAXED(m->voters.belongs, belongs);
     STORE_RELEASE(m->voters.sole, m->voters.self && m->voters.n_others == 0);
@@ -38,11 +38,11 @@ void member_read_config(struct group *group)
 void member_write_meta(struct group *group, uint64_t term, uint64_t vote)
 {
     struct wal_frame frame = {.kind = WAL_META, .group = group->index, .index = vote, .term = term};
-    struct replica *r = group->replica;
+    struct wal_node *w = group->wal_node;
 
     group->member->election.vote = vote;
-    group->member->outbox.meta_position = wal_append_deferred(r->log, &frame, 1);
-    wal_sync_soon(r->log);
+    group->member->outbox.meta_position = wal_append_deferred(w->log, &frame, 1);
+    wal_sync_soon(w->log);
 }
 
 static bool write_entry_batch(struct group *group, const struct raft_entry *entries, size_t n)
@@ -58,8 +58,8 @@ static bool write_entry_batch(struct group *group, const struct raft_entry *entr
                                        .term = entries[i].term,
                                        .payload = entries[i].payload};
     /* The WAL reports the failure itself. */
-    if (wal_append_deferred(group->replica->log, frames, n) == 0) return false;
-    if (group->member->is_membership_group) wal_sync_soon(group->replica->log);
+    if (wal_append_deferred(group->wal_node->log, frames, n) == 0) return false;
+    if (group->member->is_membership_group) wal_sync_soon(group->wal_node->log);
     for (size_t i = 0; i < n; i++)
         if (entry_cache_append(cache, entries[i].term, (uint8_t)entries[i].type, entries[i].payload,
                                frames[i].position, frames[0].position) != 0) {
@@ -67,7 +67,7 @@ static bool write_entry_batch(struct group *group, const struct raft_entry *entr
 
             error_set(&error, LOOM_E_NOMEM, "cannot cache the Raft log of group %u: out of memory",
                       group->index);
-            replica_broken(group->replica, &error);
+            wal_node_broken(group->wal_node, &error);
             return false;
         }
     return true;
@@ -149,7 +149,7 @@ static void count_election(struct group *group, const struct raft_update *update
     bool starts_pre_vote = state == RAFT_CANDIDATE && update->state;
 
     if ((campaigns || starts_pre_vote) && !m->election.pre_voting)
-        __atomic_fetch_add(&group->replica->cluster->n_elections, 1, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&group->wal_node->cluster->n_elections, 1, __ATOMIC_RELAXED);
     m->election.pre_voting =
         state == RAFT_CANDIDATE && !campaigns && (starts_pre_vote || m->election.pre_voting);
 }
@@ -164,7 +164,7 @@ static void on_state(struct group *group)
         group->member->ready_applied = group->member->barrier_index = 0;
         group->member->split.proposed_index = 0;
         for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) group->member->sessions.of[i].batch = 0;
-        LOG_INFO("replica", "elected leader of group %u in term %" PRIu64, group->index, term);
+        LOG_INFO("cluster", "elected leader of group %u in term %" PRIu64, group->index, term);
     } else {
         STORE_RELEASE(group->member->lease.until_ms, 0);
     }
@@ -220,7 +220,7 @@ int member_submit(struct group *group, enum raft_entry_type type, struct loom_sl
     rc = raft_submit(group->raft, &proposed, 1, clock_boot_ms(), &update, &error);
     if (rc == LOOM_E_BUSY || rc == LOOM_E_STATE) return rc;
     if (rc != 0) {
-        replica_broken(group->replica, &error);
+        wal_node_broken(group->wal_node, &error);
         return rc;
     }
     member_handle_ready(group, &update);

@@ -58,7 +58,7 @@ bool member_propose_next(struct group *group)
     const struct loom_slice part =
         slice_of(payload->at + batch->proposed_bytes, is_last ? left : part_bytes);
 
-    if (wal_is_behind(group->replica->log) ||
+    if (wal_is_behind(group->wal_node->log) ||
         member_submit(group, is_last ? RAFT_COMMAND : RAFT_PART, part) != 0) {
         group->member->sessions.retry_ms = clock_boot_ms() + RETRY_MS;
         return false;

@@ -9,7 +9,7 @@
 
 void membership_table_changed(struct cluster *c)
 {
-    __atomic_store_n(&c->removed, members_state(c->members, c->replica->self) == MEMBER_REMOVED,
+    __atomic_store_n(&c->removed, members_state(c->members, c->wal_node->self) == MEMBER_REMOVED,
                      __ATOMIC_RELEASE);
     __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
     cluster_wake_settings(c);

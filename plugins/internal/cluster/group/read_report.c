@@ -107,7 +107,7 @@ static void on_store_read(void *arg, const struct partition *p, struct loom_slic
                           bool is_miss)
 {
     struct cluster *c = arg;
-    const struct group *group = group_of_partition(c->replica, p->index);
+    const struct group *group = group_of_partition(c->wal_node, p->index);
     struct partition_reads *reads = &c->read_report->of[p->index];
     struct key_list *list = &reads->lists[is_miss ? READ_REPORT_MISSES : READ_REPORT_HITS];
 
@@ -120,8 +120,8 @@ static void on_store_read(void *arg, const struct partition *p, struct loom_slic
 
 int read_report_open(struct cluster *c, struct error *error)
 {
-    struct observers *observers = store_observers(c->replica->store);
-    uint32_t n = store_n_partitions(c->replica->store);
+    struct observers *observers = store_observers(c->wal_node->store);
+    uint32_t n = store_n_partitions(c->wal_node->store);
     struct read_report *report = mem_zalloc(MEM_OTHER, sizeof *report + n * sizeof *report->of);
 
     if (report == NULL)
@@ -141,8 +141,8 @@ void read_report_close(struct cluster *c)
     struct read_report *report = c->read_report;
 
     if (report == NULL) return;
-    if (report->is_enabled) store_enable_reads(c->replica->store, false, 0);
-    for (uint32_t i = 0; i < store_n_partitions(c->replica->store); i++)
+    if (report->is_enabled) store_enable_reads(c->wal_node->store, false, 0);
+    for (uint32_t i = 0; i < store_n_partitions(c->wal_node->store); i++)
         for (size_t kind = 0; kind < 2; kind++) mem_free(MEM_LOG, report->of[i].lists[kind].at);
     for (struct queued_report *q; (q = report->first) != NULL; mem_free(MEM_LOG, q))
         report->first = q->next;
@@ -154,7 +154,7 @@ void read_report_close(struct cluster *c)
 void read_report_enable(struct cluster *c, uint64_t unix_ms)
 {
     if (LOAD_RELAXED(c->read_report->is_enabled)) return;
-    store_enable_reads(c->replica->store, true, unix_ms);
+    store_enable_reads(c->wal_node->store, true, unix_ms);
     STORE_RELAXED(c->read_report->is_enabled, true);
 }
 
@@ -180,7 +180,7 @@ static void key_list_send(struct cluster *c, const struct group *group, uint64_t
 
 static void report_partition(struct cluster *c, uint32_t i)
 {
-    struct partition *p = store_partition(c->replica->store, i);
+    struct partition *p = store_partition(c->wal_node->store, i);
     struct partition_reads *reads = &c->read_report->of[i];
     struct key_list taken[2];
 
@@ -194,7 +194,7 @@ static void report_partition(struct cluster *c, uint32_t i)
     partition_unlock(p);
     for (size_t kind = 0; kind < 2; kind++) {
         if (taken[kind].bytes > 0)
-            key_list_send(c, group_of_partition(c->replica, i), kind, &taken[kind]);
+            key_list_send(c, group_of_partition(c->wal_node, i), kind, &taken[kind]);
         mem_free(MEM_LOG, taken[kind].at);
     }
 }
@@ -209,7 +209,7 @@ static uint64_t send_reports(struct cluster *c, uint64_t now_ms)
         report->period_ends_ms = now_ms + PERIOD_MS;
         METRIC_ADD(report->period, 1);
     }
-    for (uint32_t i = 0; i < store_n_partitions(c->replica->store); i++) {
+    for (uint32_t i = 0; i < store_n_partitions(c->wal_node->store); i++) {
         if (!LOAD_RELAXED(report->of[i].has_keys)) continue;
         report_partition(c, i);
         next_ms = now_ms + BUSY_INTERVAL_MS;
@@ -234,11 +234,11 @@ static bool next_key(struct store *store, struct unpack *u, struct store_key *re
 static void wake_recorder(struct cluster *c, uint64_t now_ms)
 {
     struct read_report *report = c->read_report;
-    uint32_t n = __atomic_load_n(&c->replica->n_queues, __ATOMIC_ACQUIRE);
+    uint32_t n = __atomic_load_n(&c->wal_node->n_queues, __ATOMIC_ACQUIRE);
 
     report->wake_ms = now_ms + QUEUED_WAKE_MS;
     for (uint32_t i = 0; i < n; i++)
-        if (submit_queue_wake_worker(c->replica->queues[report->next_queue++ % n])) return;
+        if (submit_queue_wake_worker(c->wal_node->queues[report->next_queue++ % n])) return;
 }
 
 void read_report_add(struct cluster *c, struct loom_slice keys, bool are_misses)
@@ -281,7 +281,7 @@ static void record_report(struct submit_queue *queue, const struct queued_report
     struct prefetch wanted[RECORDED_TOGETHER];
 
     for (size_t n = RECORDED_TOGETHER; n == RECORDED_TOGETHER;) {
-        for (n = 0; n < RECORDED_TOGETHER && next_key(queue->replica->store, &u, &keys[n]); n++)
+        for (n = 0; n < RECORDED_TOGETHER && next_key(queue->wal_node->store, &u, &keys[n]); n++)
             prefetch_init(&wanted[n], &keys[n], ACCESS_HIT);
         if (n > 1) prefetch_lookups(wanted, n);
         for (size_t i = 0; i < n; i++) {
@@ -294,7 +294,7 @@ static void record_report(struct submit_queue *queue, const struct queued_report
 
 void read_report_record(struct submit_queue *queue)
 {
-    struct read_report *report = queue->replica->cluster->read_report;
+    struct read_report *report = queue->wal_node->cluster->read_report;
     uint32_t wait_ms = RECORD_WAIT_MS;
 
     if (LOAD_RELAXED(report->queued_bytes) == 0 || !queue->is_worker) return;

@@ -69,7 +69,7 @@ struct rounds {
     /* Groups that the current round has not confirmed yet. Only the cluster thread uses this
      * set. */
     struct group_set asked;
-    uint64_t terms[REPLICA_IDS_MAX]; /* Term of each queried group when the round began. */
+    uint64_t terms[WAL_NODE_IDS_MAX]; /* Term of each queried group when the round began. */
 };
 
 int rounds_open(struct cluster *c, struct error *error)
@@ -125,7 +125,7 @@ static struct read_batch *add_batch(struct group *group, bool agreed)
 
     if (batch == NULL) return NULL;
     if (!agreed && !holds_lease(group, clock_boot_ms()))
-        batch->round = want_round(group->replica->cluster, group->index);
+        batch->round = want_round(group->wal_node->cluster, group->index);
     *m->reads.last = batch;
     m->reads.last = &batch->next;
     return batch;
@@ -208,7 +208,7 @@ void reads_run(struct submit_queue *queue, struct group *group)
             continue;
         }
         if (batch->round != 0)
-            __atomic_fetch_add(&group->replica->cluster->n_reads_index, 1, __ATOMIC_RELAXED);
+            __atomic_fetch_add(&group->wal_node->cluster->n_reads_index, 1, __ATOMIC_RELAXED);
         if (batch->peer != NULL)
             follower_answer(group, batch->peer, batch->number, batch->now_ms, batch->safe_ms);
         if (batch->ticket != NULL) reads_grant(queue, group, batch->ticket);
@@ -230,7 +230,7 @@ void reads_release_through(struct submit_queue *queue, struct group *group, uint
 void reads_ask_again(struct group *group)
 {
     for (struct read_batch *batch = group->member->reads.first; batch != NULL; batch = batch->next)
-        if (batch->round != 0) batch->round = want_round(group->replica->cluster, group->index);
+        if (batch->round != 0) batch->round = want_round(group->wal_node->cluster, group->index);
 }
 
 struct request *reads_take(struct group *group)
@@ -309,12 +309,12 @@ static peer_set choose_peers(struct cluster *c, const struct group *group, peer_
 static void round_ping(struct cluster *c, peer_set peers)
 {
     const struct rounds *rounds = c->rounds;
-    char at[9 + REPLICA_GROUPS_MAX * 10];
+    char at[9 + WAL_NODE_GROUPS_MAX * 10];
     struct pack p = pack_into(at, sizeof at);
 
     pack_u8(&p, PING);
     pack_u64(&p, rounds->current);
-    DATA_GROUPS_EACH (i, c->replica) {
+    DATA_GROUPS_EACH (i, c->wal_node) {
         if (!group_set_has(&rounds->asked, i)) continue;
         pack_u16(&p, (uint16_t)i);
         pack_u64(&p, rounds->terms[i]);
@@ -335,7 +335,7 @@ static void begin_round(struct cluster *c, uint64_t now_ms)
     pthread_mutex_unlock(&rounds->lock);
     rounds->began_ms = now_ms;
     rounds->answered = 0;
-    for (uint32_t i = group_set_next(&rounds->asked, 0); i < REPLICA_IDS_MAX;
+    for (uint32_t i = group_set_next(&rounds->asked, 0); i < WAL_NODE_IDS_MAX;
          i = group_set_next(&rounds->asked, i + 1)) {
         struct group *group = cluster_group_at(c, i);
 
@@ -385,10 +385,10 @@ uint64_t reads_poll(struct cluster *c, uint64_t now_ms)
     bool wanted;
 
     if (rounds->current != 0 &&
-        (group_set_next(&rounds->asked, 0) == REPLICA_IDS_MAX || round_widen(c, now_ms)))
+        (group_set_next(&rounds->asked, 0) == WAL_NODE_IDS_MAX || round_widen(c, now_ms)))
         end_round(rounds);
     pthread_mutex_lock(&rounds->lock);
-    wanted = group_set_next(&rounds->wanted, 0) != REPLICA_IDS_MAX;
+    wanted = group_set_next(&rounds->wanted, 0) != WAL_NODE_IDS_MAX;
     pthread_mutex_unlock(&rounds->lock);
     if (wanted && rounds->current == 0) begin_round(c, now_ms);
     return rounds->current != 0 ? now_ms + OTHERS_MS : UINT64_MAX;
@@ -396,7 +396,7 @@ uint64_t reads_poll(struct cluster *c, uint64_t now_ms)
 
 static void answer_ping(struct cluster *c, struct peer *peer, uint64_t round, struct unpack *u)
 {
-    char at[9 + REPLICA_GROUPS_MAX * 2];
+    char at[9 + WAL_NODE_GROUPS_MAX * 2];
     struct pack p = pack_into(at, sizeof at);
 
     pack_u8(&p, PONG);
@@ -436,7 +436,7 @@ int reads_receive(struct cluster *c, struct peer *peer, struct loom_slice payloa
 
         if (cluster_may_have_data_group(c, group)) group_set_add(&peer->read_agreed, group);
     }
-    DATA_GROUPS_EACH (i, c->replica) {
+    DATA_GROUPS_EACH (i, c->wal_node) {
         if (!group_set_has(&c->rounds->asked, i)) continue;
         stall_lock(&cluster_group_at(c, i)->lock);
         round_count(c, cluster_group_at(c, i));

@@ -13,8 +13,8 @@
 
 int member_split(struct submit_queue *queue, struct group *group, struct error *error)
 {
-    uint32_t unsharded = store_unsharded(group->replica->store),
-             mismatched = store_mismatched(group->replica->store);
+    uint32_t unsharded = store_unsharded(group->wal_node->store),
+             mismatched = store_mismatched(group->wal_node->store);
     int rc = 0;
 
     if (mismatched != 0)
@@ -27,7 +27,7 @@ int member_split(struct submit_queue *queue, struct group *group, struct error *
                                        (char)(unsharded >> 8)};
 
     if (!member_leads(group) ||
-        !group_map_is_valid(&group->replica->map, group->index, group->depth + 1))
+        !group_map_is_valid(&group->wal_node->map, group->index, group->depth + 1))
         rc = error_set(error, LOOM_E_STATE,
                        "cannot split group %u: this node is not its leader, or has too few "
                        "partitions",
@@ -52,7 +52,7 @@ static void hurry_engine(struct group *group)
     struct error error;
 
     if (raft_hurry(group->raft, clock_boot_ms(), &update, &error) != 0)
-        replica_broken(group->replica, &error);
+        wal_node_broken(group->wal_node, &error);
     else member_handle_ready(group, &update);
 }
 
@@ -61,7 +61,7 @@ static void write_commit(struct group *group, uint64_t index)
 {
     struct wal_frame frame = {.kind = WAL_COMMIT, .group = group->index, .index = index};
 
-    wal_append_deferred(group->replica->log, &frame, 1);
+    wal_append_deferred(group->wal_node->log, &frame, 1);
     if (group->member->hinted < index) group->member->hinted = index;
 }
 
@@ -98,9 +98,9 @@ static int start_child(struct group *group, struct group *child, struct split_po
         boot.boot.vote = m->election.vote;
     }
     /* A sole voter leads without an election, so it needs a term of its own. */
-    if (raft_is_sole_voter(&config, group->replica->self)) {
+    if (raft_is_sole_voter(&config, group->wal_node->self)) {
         boot.boot.current_term++;
-        boot.boot.vote = group->replica->self;
+        boot.boot.vote = group->wal_node->self;
         member_write_meta(child, boot.boot.current_term, boot.boot.vote);
     }
     raft_close(child->raft);
@@ -123,7 +123,7 @@ int split_apply(struct group *group, uint64_t index, struct error *error)
     struct loom_slice payload;
 
     if (entry->type != RAFT_BARRIER || entry->bytes != SPLIT_BYTES) return 0;
-    int rc = entry_cache_payload(cache, group->replica->log, group->index, index, &payload, error);
+    int rc = entry_cache_payload(cache, group->wal_node->log, group->index, index, &payload, error);
 
     if (rc != 0 || split_depth_of(payload) != group->depth + 1) return rc;
     if ((rc = split_check_unsharded(group, payload, error)) != 0) return rc;
@@ -139,7 +139,7 @@ int split_apply(struct group *group, uint64_t index, struct error *error)
     if (rc == 0) split_hold(group, child, &point);
     pthread_mutex_unlock(&child->lock);
     if (rc != 0) return rc;
-    LOG_INFO("replica",
+    LOG_INFO("cluster",
              "group split: group %u has given half of its slots to group %u at entry %" PRIu64,
              group->index, child->index, index);
     __atomic_store_n(&cluster_of(group)->gossip_soon, 1, __ATOMIC_RELEASE);
@@ -180,15 +180,15 @@ void split_empty_group(struct group *group)
         return;
     /* The group must not accept its first entries while the lock is released. */
     m->split.is_halving = true;
-    wal_append_deferred(group->replica->log, &frame, 1);
-    if (split_without_keys(group, true, &error) != 0) replica_broken(group->replica, &error);
+    wal_append_deferred(group->wal_node->log, &frame, 1);
+    if (split_without_keys(group, true, &error) != 0) wal_node_broken(group->wal_node, &error);
     m->split.is_halving = false;
 }
 
 bool split_reach(struct cluster *c, uint32_t id, uint32_t depth)
 {
     struct group *wanted = cluster_group_at(c, id);
-    struct group *holder = group_of_partition(c->replica, wanted->first_partition);
+    struct group *holder = group_of_partition(c->wal_node, wanted->first_partition);
 
     stall_lock(&holder->lock);
     bool is_reached = holder == wanted && holder->depth >= depth;
@@ -203,7 +203,7 @@ bool split_reach(struct cluster *c, uint32_t id, uint32_t depth)
 
 bool split_admits(struct group *group)
 {
-    const struct group_map *map = &group->replica->map;
+    const struct group_map *map = &group->wal_node->map;
 
     if (group->member == NULL) return false;
     if (group->member->is_membership_group) return true;
@@ -230,7 +230,7 @@ bool split_must_apply(struct group *group, const struct split_history *history)
     m->split.needed_index = next.index;
     if (raft_learn_commit(group->raft, next.index, next.term, clock_boot_ms(), &update, &error) !=
         0)
-        replica_broken(group->replica, &error);
+        wal_node_broken(group->wal_node, &error);
     else member_handle_ready(group, &update);
     member_advance(NULL, group);
     return true;
@@ -260,7 +260,8 @@ uint64_t split_poll(struct cluster *c, uint64_t now_ms)
 {
     uint64_t next_ms = UINT64_MAX;
 
-    for (uint32_t i = replica_membership_id(c->replica) + 1; i < replica_n_ids(c->replica); i++) {
+    for (uint32_t i = wal_node_membership_id(c->wal_node) + 1; i < wal_node_n_ids(c->wal_node);
+         i++) {
         struct group *group = cluster_group_at(c, i);
 
         if (LOAD_RELAXED(group->member->split.campaign_until_ms) != 0 &&

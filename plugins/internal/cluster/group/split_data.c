@@ -31,7 +31,7 @@ static int copy_tokens(const struct group *from, struct group *to, struct error 
 /* copy_scripts() copies the scripts and libraries. The ACL users stay in group 0. */
 static int copy_scripts(const struct group *from, struct group *to, struct error *error)
 {
-    struct partition *p = store_partition(from->replica->store, from->first_partition);
+    struct partition *p = store_partition(from->wal_node->store, from->first_partition);
     struct metadata_copy copy;
 
     partition_apply(p, 0);
@@ -48,7 +48,7 @@ static int copy_scripts(const struct group *from, struct group *to, struct error
 
 int split_check_unsharded(const struct group *group, struct loom_slice payload, struct error *error)
 {
-    const struct store *store = group->replica->store;
+    const struct store *store = group->wal_node->store;
     uint64_t different = le_get(payload.data + 2, 2) ^ store_unsharded(store);
 
     for (uint8_t db = 0; db < STORE_DBS; db++)
@@ -61,16 +61,16 @@ int split_check_unsharded(const struct group *group, struct loom_slice payload, 
 
 int split_move_data(struct group *group, bool has_keys, struct group **ret, struct error *error)
 {
-    struct replica *r = group->replica;
+    struct wal_node *w = group->wal_node;
     uint64_t versions_clock = group->versions.table.clock;
     int rc = 0;
 
-    if (!group_map_is_valid(&r->map, group->index, group->depth + 1))
+    if (!group_map_is_valid(&w->map, group->index, group->depth + 1))
         return error_set(error, LOOM_E_CONFIG,
                          "cannot split group %u: storage.partitions allows only %u groups on this "
                          "node. Set it to at least %u and restart the node",
-                         group->index, r->map.n_groups_max, 2 * r->map.n_groups_max);
-    struct group *child = *ret = &r->groups[group_map_child(&r->map, group->index, group->depth)];
+                         group->index, w->map.n_groups_max, 2 * w->map.n_groups_max);
+    struct group *child = *ret = &w->groups[group_map_child(&w->map, group->index, group->depth)];
 
     ASSERT(child->n_partitions == 0); /* A node starts a child at most once. */
     if (has_keys) rc = copy_tokens(group, child, error);

@@ -11,7 +11,7 @@ static void send_to_node(struct cluster *c, uint64_t id, const char *at, size_t 
 {
     struct unpack u = unpack_of(slice_of(at, bytes));
 
-    if (id == c->replica->self) reconciler_receive(c, NULL, &u, LOAD_RELAXED(c->now_ms));
+    if (id == c->wal_node->self) reconciler_receive(c, NULL, &u, LOAD_RELAXED(c->now_ms));
     else peer_send_control(peer_of_id(c, id), LINK_RECONCILE, slice_of(at, bytes));
     cluster_wake(c);
 }
@@ -55,7 +55,7 @@ int cluster_leave(struct cluster *c, const char *name, struct error *error)
     if (rc != 0) return rc;
     command = (struct members_command){.kind = MEMBERS_AUDIT, .at_ms = clock_unix_ms()};
     snprintf(command.text, sizeof command.text, "removal of %s requested on node %s", name,
-             c->replica->node_id);
+             c->wal_node->node_id);
     membership_table_propose(c, &command, &(struct error){0});
     return 0;
 }
@@ -77,7 +77,7 @@ int cluster_transfer(struct cluster *c, uint32_t group, const char *name, struct
     if (to == 0) return LOOM_E_INVALID;
     if (!cluster_has_group(c, group))
         return error_set(error, LOOM_E_INVALID, "invalid group %u: the highest group number is %u",
-                         group, replica_n_ids(c->replica) - 1);
+                         group, wal_node_n_ids(c->wal_node) - 1);
     leader = leader_of(c, group);
     if (leader == to) return 0;
     if (leader == 0 || !node_is_present(c, leader))
@@ -130,22 +130,22 @@ static int check_split_to(struct cluster *c, uint32_t n, struct error *error)
                          " merged. To get fewer groups, copy the data to a new cluster with "
                          "loomctl copy",
                          wished, n);
-    if ((n & (n - 1)) != 0 || n > REPLICA_GROUPS_MAX)
+    if ((n & (n - 1)) != 0 || n > WAL_NODE_GROUPS_MAX)
         return error_set(error, LOOM_E_INVALID,
                          "invalid number of groups %u: a split doubles the groups, so use a "
                          "power of two from %u to %u",
-                         n, wished, REPLICA_GROUPS_MAX);
+                         n, wished, WAL_NODE_GROUPS_MAX);
     if (n == wished) return 0;
-    if (store_mismatched(c->replica->store) != 0)
+    if (store_mismatched(c->wal_node->store) != 0)
         return error_set(error, LOOM_E_STATE,
                          "cannot split the groups: the nodes differ in the setting sharded "
                          "of database %d. Give it the same value on every node",
-                         __builtin_ctz(store_mismatched(c->replica->store)));
+                         __builtin_ctz(store_mismatched(c->wal_node->store)));
     for (const struct members_node *node = m->all; node < m->all + m->n; node++) {
         const struct peer *peer = peer_of_id(c, node->id);
-        uint32_t most = node->id == c->replica->self ? c->replica->map.n_groups_max
-                        : peer != NULL               ? peer->n_groups_max
-                                                     : 0;
+        uint32_t most = node->id == c->wal_node->self ? c->wal_node->map.n_groups_max
+                        : peer != NULL                ? peer->n_groups_max
+                                                      : 0;
 
         if (most == 0 && node->state != MEMBER_LEAVING)
             return error_set(error, LOOM_E_STATE,
@@ -178,7 +178,7 @@ int cluster_set_groups(struct cluster *c, uint32_t n, bool only_check, struct er
     if (rc != 0) return rc;
     command = (struct members_command){.kind = MEMBERS_AUDIT, .at_ms = clock_unix_ms()};
     snprintf(command.text, sizeof command.text, "split into %u groups requested on node %s", n,
-             c->replica->node_id);
+             c->wal_node->node_id);
     membership_table_propose(c, &command, &(struct error){0});
     return 0;
 }
@@ -190,7 +190,7 @@ int cluster_rebalance(struct cluster *c, struct error *error)
     if (bootstrap_state(c) != BOOTSTRAP_FORMED)
         return error_set(error, LOOM_E_STATE, "cannot rebalance: the cluster has not formed yet");
     peers_send_control_all(c, LINK_RECONCILE, slice_of(at, sizeof at));
-    send_to_node(c, c->replica->self, at, sizeof at);
+    send_to_node(c, c->wal_node->self, at, sizeof at);
     return 0;
 }
 

@@ -65,7 +65,7 @@ int agreement_check_types(const char *peer_name, struct loom_slice fields, struc
 
 void agreement_offer(const struct cluster *c, struct pack *p)
 {
-    struct epochs active = epochs_load(&c->replica->epochs);
+    struct epochs active = epochs_load(&c->wal_node->epochs);
     const struct epoch_set *set;
     uint32_t end = EPOCH_OWN_SET + 1;
 
@@ -138,7 +138,7 @@ static int check_set(const char *peer_name, const struct epoch_set *local,
 int agreement_receive(const struct cluster *c, const char *peer_name, struct loom_slice offer,
                       struct peer_epochs *ret, struct error *error)
 {
-    struct epochs active = epochs_load(&c->replica->epochs);
+    struct epochs active = epochs_load(&c->wal_node->epochs);
     struct unpack u = unpack_of(offer);
     struct epoch_set remote;
     char name[EPOCH_NAME_BYTES];
@@ -171,7 +171,7 @@ int agreement_receive(const struct cluster *c, const char *peer_name, struct loo
 int agreement_check(const struct cluster *c, const char *peer_name, const struct peer_epochs *peer,
                     struct error *error)
 {
-    struct epochs active = epochs_load(&c->replica->epochs);
+    struct epochs active = epochs_load(&c->wal_node->epochs);
 
     for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
         if (peer->newest.of[i] < active.of[i] &&
@@ -204,7 +204,7 @@ static void lower_to_member(struct cluster *c, uint64_t id, struct agreement *a)
 {
     const struct peer *peer = peer_of_id(c, id);
 
-    if (id == c->replica->self) return;
+    if (id == c->wal_node->self) return;
     if (peer_is_linked(peer) && peer->members_epoch <= c->members->epoch)
         lower_epochs(a, peer->version, &peer->epochs.newest);
     else lower_epochs(a, PROTOCOL_OLDEST, &(struct epochs){{0}});
@@ -213,7 +213,7 @@ static void lower_to_member(struct cluster *c, uint64_t id, struct agreement *a)
 struct agreement agreement_now(struct cluster *c, const uint8_t id[16])
 {
     struct agreement a = {protocol_newest(), *epochs_newest()};
-    struct epochs active = epochs_load(&c->replica->epochs);
+    struct epochs active = epochs_load(&c->wal_node->epochs);
 
     pthread_mutex_lock(&c->lock);
     if (c->members->epoch == 0) lower_to_member(c, 0, &a); /* The members are not known yet. */

@@ -28,7 +28,7 @@ static bool missing_keys_fit(struct cluster *c, const struct pool_reports *s)
 
     if (s == NULL || s->combined_ms == 0) return false;
     for (uint32_t i = 0; i < s->own.n_groups; i++) {
-        const struct group *group = cluster_group_at(c, group_map_id(&c->replica->map, i));
+        const struct group *group = cluster_group_at(c, group_map_id(&c->wal_node->map, i));
 
         if (awaited_keys_exist(c, group) && s->newest[i].applied < MAX(group->oversized_index, 1))
             return false;
@@ -42,12 +42,12 @@ static bool missing_keys_fit(struct cluster *c, const struct pool_reports *s)
 static bool update_fitting(struct cluster *c)
 {
     struct pool_reports *const *of = c->level_reports->of;
-    uint32_t pools = store_pools(c->replica->store);
+    uint32_t pools = store_pools(c->wal_node->store);
     bool fits = true;
 
     POOLS_EACH (i, pools) fits &= missing_keys_fit(c, of[i]);
     for (uint32_t k = 0; k < of[POOL_SHARED]->own.n_groups; k++) {
-        struct group *group = cluster_group_at(c, group_map_id(&c->replica->map, k));
+        struct group *group = cluster_group_at(c, group_map_id(&c->wal_node->map, k));
         uint64_t index = 0;
 
         POOLS_EACH (i, fits ? pools : 0) index = MAX(index, of[i]->newest[k].applied);
@@ -64,11 +64,11 @@ static uint64_t led_bytes(struct cluster *c)
 {
     int64_t bytes = 0;
 
-    POOLS_EACH (i, store_pools(c->replica->store)) {
+    POOLS_EACH (i, store_pools(c->wal_node->store)) {
         const struct pool_reports *s = c->level_reports->of[i];
 
         for (uint32_t k = 0; s != NULL && k < s->own.n_groups; k++) {
-            uint32_t id = group_map_id(&c->replica->map, k);
+            uint32_t id = group_map_id(&c->wal_node->map, k);
 
             if (!cluster_is_led(c, id) || s->newest[k].applied == 0) return 0;
             bytes += s->own.groups[k].used_bytes;
@@ -93,7 +93,7 @@ static void stop_if_oversized(struct cluster *c, uint64_t bytes, uint64_t now_ms
               " MiB, which exceeds this node's limit. Raise the memory of its container, or "
               "server.process_memory_max",
               (bytes >> 20) + 1);
-    replica_broken(c->replica, &error);
+    wal_node_broken(c->wal_node, &error);
 }
 
 /* key_bytes_in() returns the memory per key in the newest copy of a group, or 0. */
@@ -101,7 +101,7 @@ static uint64_t key_bytes_in(const struct cluster *c, uint32_t ordinal)
 {
     int64_t bytes = 0, items = 0;
 
-    POOLS_EACH (i, store_pools(c->replica->store)) {
+    POOLS_EACH (i, store_pools(c->wal_node->store)) {
         const struct pool_reports *s = c->level_reports->of[i];
 
         if (s == NULL || ordinal >= s->own.n_groups) continue;
@@ -115,15 +115,15 @@ static uint64_t key_bytes_in(const struct cluster *c, uint32_t ordinal)
 /* update_deferrals() ends each wait that is over or useless, and returns true if one goes on. */
 static bool update_deferrals(struct cluster *c, uint64_t now_ms)
 {
-    const struct store *store = c->replica->store;
+    const struct store *store = c->wal_node->store;
     bool evicts = false, is_waiting = false;
 
     POOLS_EACH (i, store_pools(store))
         evicts |= evicts_of(store_pool_at(store, i)) != EVICTS_NOTHING;
-    DATA_GROUPS_EACH (i, c->replica) {
+    DATA_GROUPS_EACH (i, c->wal_node) {
         struct deferral *deferral = &c->deferrals[i];
 
-        deferral->key_bytes = key_bytes_in(c, group_map_ordinal(&c->replica->map, i));
+        deferral->key_bytes = key_bytes_in(c, group_map_ordinal(&c->wal_node->map, i));
         if (deferral->until_ms == 0) continue;
         if (deferral->applied != LOAD_RELAXED(cluster_group_at(c, i)->applied) ||
             now_ms > deferral->until_ms + DEFERRAL_MS)
@@ -136,7 +136,7 @@ static bool update_deferrals(struct cluster *c, uint64_t now_ms)
 
 void awaited_keys_tick(struct cluster *c, uint64_t now_ms)
 {
-    bool lacks_keys = replica_lacks_keys(c->replica);
+    bool lacks_keys = wal_node_lacks_keys(c->wal_node);
     bool defers = update_deferrals(c, now_ms);
     bool is_oversized = (defers || lacks_keys) && !update_fitting(c);
 

@@ -84,7 +84,7 @@ static void barrier_request(struct cluster *c, uint32_t i, uint64_t now_ms)
 
     if (state->requested_ms != 0 && now_ms < state->requested_ms + RETRY_INTERVAL_MS) return;
     state->requested_ms = now_ms;
-    if (leader == c->replica->self)
+    if (leader == c->wal_node->self)
         state->index = write_barrier(cluster_group_at(c, i), &state->term);
     else reconciler_send(peer, RECONCILE_BARRIER, i, &c->reconciler->barrier.running, 1);
 }
@@ -121,13 +121,13 @@ void barrier_tick(struct cluster *c, uint64_t now_ms)
         b->running = wanted;
         memset(b->groups, 0, sizeof b->groups);
     }
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
         bool done = b->groups[i].done || is_past(c, i);
 
         if (!done && b->groups[i].index == 0) barrier_request(c, i, now_ms);
         n_done += done;
     }
-    if (n_done != replica_n_ids(c->replica)) return;
+    if (n_done != wal_node_n_ids(c->wal_node)) return;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
         STORE_RELAXED(b->passed[i], b->groups[i].done ? b->groups[i].index : 0);
     __atomic_store_n(&b->reached, b->running, __ATOMIC_RELEASE);

@@ -65,11 +65,11 @@ static bool is_compatible(struct cluster *c, const struct peer *peer, uint64_t n
 {
     struct error why;
 
-    if (peer->n_groups == c->replica->map.n_initial) return true;
+    if (peer->n_groups == c->wal_node->map.n_initial) return true;
     error_set(&why, LOOM_E_CONFIG,
               "cannot bootstrap: peer '%s' has %u groups, but this node has %u. cluster.groups "
               "must be the same on all nodes",
-              peer->name, peer->n_groups, c->replica->map.n_initial);
+              peer->name, peer->n_groups, c->wal_node->map.n_initial);
     if (may_warn(c, now_ms)) LOG_WARN("cluster", "%s", why.text);
     cluster_note_refusal(c, peer->name, &why);
     return false;
@@ -96,7 +96,7 @@ static struct survey survey_peers(struct cluster *c, uint64_t now_ms)
                 s.bootstrap_node = peer;
         } else if (peer->pristine && is_compatible(c, peer, now_ms)) {
             s.n_empty++;
-            s.first &= peer->labels.is_reader || strcmp(c->replica->node_id, peer->name) < 0;
+            s.first &= peer->labels.is_reader || strcmp(c->wal_node->node_id, peer->name) < 0;
         }
     }
     return s;
@@ -137,10 +137,10 @@ static void cast_vote(struct cluster *c, const struct peer *bootstrap_node, uint
     struct cluster_file next = cluster_file_with_new_id(c);
 
     if (bootstrap_node != NULL) memcpy(next.id, bootstrap_node->cluster_id, 16);
-    else le_put((char *)next.id, c->replica->self, 8);
+    else le_put((char *)next.id, c->wal_node->self, 8);
     if (!cluster_file_update(c, CLUSTER_FILE_ACCEPTED, &next)) return;
     LOG_INFO("cluster", "bootstrap started: the bootstrap node is '%s'",
-             bootstrap_node != NULL ? bootstrap_node->name : c->replica->node_id);
+             bootstrap_node != NULL ? bootstrap_node->name : c->wal_node->node_id);
     c->next_warning_ms = now_ms + WARN_EVERY_MS;
 }
 
@@ -157,7 +157,7 @@ void bootstrap_vote_seen(struct cluster *c, struct peer *peer)
     char at[17] = {BOOTSTRAP_MSG_RELEASE_VOTE};
 
     if (peer->bootstrap != BOOTSTRAP_ACCEPTED ||
-        bootstrap_node_of(peer->cluster_id) != c->replica->self || peer_is_ours(c, peer))
+        bootstrap_node_of(peer->cluster_id) != c->wal_node->self || peer_is_ours(c, peer))
         return;
     memcpy(at + 1, peer->cluster_id, 16);
     peer_send_control(peer, LINK_BOOTSTRAP, slice_of(at, sizeof at));
@@ -178,7 +178,7 @@ static void inspect_raft_logs(struct cluster *c)
     /* sole_voter stays true if this node is the only voter of every non-empty group. */
     bool empty = true, sole_voter = true;
 
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
         struct group *group = cluster_group_at(c, i);
 
         stall_lock(&group->lock);
@@ -204,8 +204,8 @@ static void inspect_raft_logs(struct cluster *c)
         error_set(&error, LOOM_E_CORRUPT,
                   "missing cluster file: %s/cluster does not exist, but the Raft groups have other "
                   "members. Restore the file, or empty the data directory to rejoin as a new node",
-                  c->replica->dir);
-        replica_broken(c->replica, &error);
+                  c->wal_node->dir);
+        wal_node_broken(c->wal_node, &error);
     }
 }
 
@@ -214,12 +214,12 @@ static void inspect_raft_logs(struct cluster *c)
  * before it has finished. */
 static void begin_groups(struct cluster *c)
 {
-    struct raft_config config = {1, {{.id = c->replica->self, .role = RAFT_VOTER}}};
+    struct raft_config config = {1, {{.id = c->wal_node->self, .role = RAFT_VOTER}}};
     struct error error;
     int rc = 0;
 
-    snprintf(config.members[0].address, RAFT_ADDRESS_BYTES, "%s", c->replica->node_id);
-    for (uint32_t i = 0; rc == 0 && i <= c->replica->map.n_initial; i++) {
+    snprintf(config.members[0].address, RAFT_ADDRESS_BYTES, "%s", c->wal_node->node_id);
+    for (uint32_t i = 0; rc == 0 && i <= c->wal_node->map.n_initial; i++) {
         struct group *group = cluster_group_at(c, i);
 
         stall_lock(&group->lock);
@@ -228,7 +228,7 @@ static void begin_groups(struct cluster *c)
         if (empty) rc = member_bootstrap(group, &config, 1, &error);
     }
     if (rc == 0) cluster_file_update(c, CLUSTER_FILE_JOINED, NULL);
-    else if (rc != LOOM_E_NOMEM) replica_broken(c->replica, &error);
+    else if (rc != LOOM_E_NOMEM) wal_node_broken(c->wal_node, &error);
 }
 
 /* ---- opening --------------------------------------------------------------------------------- */
@@ -256,7 +256,7 @@ bool bootstrap_has_all(struct cluster *c)
  * that the majority of each group has its final size. */
 static bool may_open(struct cluster *c)
 {
-    bool may = member_leads(cluster_group_at(c, replica_membership_id(c->replica))) &&
+    bool may = member_leads(cluster_group_at(c, wal_node_membership_id(c->wal_node))) &&
                bootstrap_has_all(c);
     bool all_reachable = true;
 
@@ -267,8 +267,8 @@ static bool may_open(struct cluster *c)
     if (n_voters > members_n_voting(c->members, 0)) n_voters = members_n_voting(c->members, 0);
     for (const struct members_node *node = c->members->all; node < c->members->all + c->members->n;
          node++)
-        all_reachable &= node->id == c->replica->self || peer_reachable(peer_of_id(c, node->id));
-    for (uint32_t i = 0; may && i < replica_n_ids(c->replica); i++) {
+        all_reachable &= node->id == c->wal_node->self || peer_reachable(peer_of_id(c, node->id));
+    for (uint32_t i = 0; may && i < wal_node_n_ids(c->wal_node); i++) {
         const struct report *report = &c->reconciler->reports[i];
         enum plan_step step = report->plan.step;
 
@@ -307,7 +307,7 @@ void bootstrap_tick(struct cluster *c, uint64_t now_ms)
         inspect_raft_logs(c);
     }
     bool is_bootstrap_node = c->identity_file->state == CLUSTER_FILE_ACCEPTED &&
-                             bootstrap_node_of(c->id) == c->replica->self;
+                             bootstrap_node_of(c->id) == c->wal_node->self;
 
     /* A node in state CLUSTER_FILE_FORMED has data or soon will, so it must not join another
      * cluster. */

@@ -38,7 +38,7 @@ static size_t write_text(const struct cluster_file *file, char *at, size_t capac
                                   file->epochs.of[i]);
     if (file->single_until > 0)
         n += (size_t)snprintf(at + n, capacity - n, "single %" PRIu64 "\n", file->single_until);
-    for (uint32_t i = group_set_next(&file->forced, 0); i < REPLICA_IDS_MAX;
+    for (uint32_t i = group_set_next(&file->forced, 0); i < WAL_NODE_IDS_MAX;
          i = group_set_next(&file->forced, i + 1))
         n += (size_t)snprintf(at + n, capacity - n, "lone %u\n", i);
     n += (size_t)snprintf(at + n, capacity - n, "crc %08x\n", crc32c(0, at, n));
@@ -83,8 +83,8 @@ static bool parse_line(const char *line, struct cluster_file *ret)
     if (strncmp(line, "commands ", 9) == 0) return parse_epoch(line, ret);
     if (sscanf(line, "single %" SCNu64, &ret->single_until) == 1) return true;
     if (sscanf(line, "lone %u", &group) == 1) {
-        if (group < REPLICA_IDS_MAX) group_set_add(&ret->forced, group);
-        return group < REPLICA_IDS_MAX;
+        if (group < WAL_NODE_IDS_MAX) group_set_add(&ret->forced, group);
+        return group < WAL_NODE_IDS_MAX;
     }
     return sscanf(line, "id %32s", text) == 1 && id_parse(text, ret->id);
 }
@@ -137,22 +137,23 @@ int cluster_file_check_protocol(const char *dir, struct error *error)
     return error_set(error, why.code, "%s", why.text);
 }
 
-static int cluster_file_read(const struct replica *r, struct cluster_file *ret, struct error *error)
+static int cluster_file_read(const struct wal_node *w, struct cluster_file *ret,
+                             struct error *error)
 {
     char *text = mem_zalloc(MEM_OTHER, FILE_BYTES + 1);
-    ssize_t bytes = disk_read_file(r->disk, r->dir, FILE_NAME, text, FILE_BYTES);
-    int rc = bytes >= 0 ? cluster_file_parse(r->dir, text, ret, error) : 0;
+    ssize_t bytes = disk_read_file(w->disk, w->dir, FILE_NAME, text, FILE_BYTES);
+    int rc = bytes >= 0 ? cluster_file_parse(w->dir, text, ret, error) : 0;
 
     mem_free(MEM_OTHER, text);
     if (bytes < 0 && bytes != -ENOENT)
-        return error_set(error, LOOM_E_IO, "cannot read cluster file %s/cluster: %s", r->dir,
+        return error_set(error, LOOM_E_IO, "cannot read cluster file %s/cluster: %s", w->dir,
                          strerror((int)-bytes));
-    if (rc == 0 && ret->state != CLUSTER_FILE_NOTHING && ret->n_groups != r->map.n_initial)
+    if (rc == 0 && ret->state != CLUSTER_FILE_NOTHING && ret->n_groups != w->map.n_initial)
         return error_set(
             error, LOOM_E_CORRUPT,
             "inconsistent data directory %s: the file 'cluster' has %u groups, but the file 'node' "
             "has %u. The two files come from different data directories",
-            r->dir, ret->n_groups, r->map.n_initial);
+            w->dir, ret->n_groups, w->map.n_initial);
     return rc;
 }
 
@@ -160,16 +161,16 @@ int cluster_file_open(struct cluster *c, struct error *error)
 {
     int rc;
 
-    for (const char *at = c->replica->node_id; *at != '\0'; at++)
+    for (const char *at = c->wal_node->node_id; *at != '\0'; at++)
         if ((unsigned char)*at <= ' ' || *at == 0x7f)
             return error_set(error, LOOM_E_CONFIG,
                              "invalid node.id '%s': the name of a cluster node must not contain "
                              "spaces or control characters",
-                             c->replica->node_id);
+                             c->wal_node->node_id);
     c->identity_file = mem_zalloc(MEM_OTHER, sizeof *c->identity_file);
     if (c->identity_file == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot load the cluster file: out of memory");
-    rc = cluster_file_read(c->replica, c->identity_file, error);
+    rc = cluster_file_read(c->wal_node, c->identity_file, error);
     if (rc == 0) cluster_file_publish(c);
     return rc;
 }
@@ -181,18 +182,18 @@ void cluster_file_close(struct cluster *c) { mem_free(MEM_OTHER, c->identity_fil
  * peers might be wrong. */
 static bool cluster_file_write(struct cluster *c, const struct cluster_file *file)
 {
-    struct replica *r = c->replica;
+    struct wal_node *w = c->wal_node;
     char *text = mem_alloc(MEM_OTHER, FILE_BYTES);
     struct error error;
     bool uncertain = false;
-    int rc = text != NULL ? disk_replace(r->disk, r->dir, FILE_NAME, text,
+    int rc = text != NULL ? disk_replace(w->disk, w->dir, FILE_NAME, text,
                                          write_text(file, text, FILE_BYTES), &uncertain)
                           : -ENOMEM;
 
     mem_free(MEM_OTHER, text);
     if (rc == 0) return true;
-    error_set(&error, LOOM_E_IO, "cannot write cluster file %s/cluster: %s", r->dir, strerror(-rc));
-    if (uncertain) replica_broken(r, &error);
+    error_set(&error, LOOM_E_IO, "cannot write cluster file %s/cluster: %s", w->dir, strerror(-rc));
+    if (uncertain) wal_node_broken(w, &error);
     else LOG_ERROR("cluster", "%s", error.text);
     return false;
 }
@@ -217,9 +218,9 @@ void cluster_file_publish(struct cluster *c)
     __atomic_store_n(&c->protocol,
                      file->protocol > PROTOCOL_OLDEST ? file->protocol : PROTOCOL_OLDEST,
                      __ATOMIC_RELEASE);
-    epochs_raise(&c->replica->epochs, EPOCH_OWN_SET, PROTOCOL_EPOCH(c->protocol));
+    epochs_raise(&c->wal_node->epochs, EPOCH_OWN_SET, PROTOCOL_EPOCH(c->protocol));
     for (uint32_t i = EPOCH_OWN_SET + 1; i < EPOCH_SETS_MAX; i++)
-        epochs_raise(&c->replica->epochs, i, file->epochs.of[i]);
+        epochs_raise(&c->wal_node->epochs, i, file->epochs.of[i]);
     __atomic_store_n(&c->belongs, open || file->state == CLUSTER_FILE_JOINED, __ATOMIC_RELEASE);
     __atomic_store_n(&c->formed,
                      open     ? BOOTSTRAP_FORMED
@@ -234,7 +235,7 @@ struct cluster_file cluster_file_with_new_id(const struct cluster *c)
     struct cluster_file next = *c->identity_file;
 
     random_entropy(next.id, sizeof next.id);
-    next.n_groups = c->replica->map.n_initial;
+    next.n_groups = c->wal_node->map.n_initial;
     if (next.state == CLUSTER_FILE_NOTHING) next.replicas = c->settings.replicas;
     return next;
 }

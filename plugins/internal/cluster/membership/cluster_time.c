@@ -42,7 +42,7 @@ static void cluster_time_broadcast(struct cluster *c, uint64_t steady_ms, uint64
 
 int64_t cluster_time_tick(struct cluster *c, uint64_t steady_ms, uint64_t boot_ms)
 {
-    const struct group *groups = c->replica->groups;
+    const struct group *groups = c->wal_node->groups;
     uint64_t target_ms = steady_ms, timestamp_ms = 0;
 
     if (__atomic_load_n(&groups[0].member, __ATOMIC_ACQUIRE) != NULL && member_leads(&groups[0])) {
@@ -55,7 +55,7 @@ int64_t cluster_time_tick(struct cluster *c, uint64_t steady_ms, uint64_t boot_m
         if (over || leader_ms > steady_ms) target_ms = leader_ms;
         if (over) c->time.since_ms = 0;
     }
-    DATA_GROUPS_EACH (i, c->replica)
+    DATA_GROUPS_EACH (i, c->wal_node)
         if (LOAD_RELAXED(groups[i].log.clock_ms) > timestamp_ms)
             timestamp_ms = LOAD_RELAXED(groups[i].log.clock_ms);
     /* This thread may have been paused since it read the clock, while other threads wrote newer

@@ -120,7 +120,7 @@ static void measure_own(struct cluster *c, const struct cluster_view *view)
     for (uint32_t i = 0; i < c->members->n; i++) {
         uint64_t id = c->members->all[i].id;
 
-        f->own.n_unreachable += id != c->replica->self && !peer_reachable(peer_of_id(c, id));
+        f->own.n_unreachable += id != c->wal_node->self && !peer_reachable(peer_of_id(c, id));
     }
 }
 
@@ -177,7 +177,7 @@ struct fitness_report fitness_of(struct cluster *c, uint64_t id)
     struct fitness_report report = {0};
 
     pthread_mutex_lock(&c->lock);
-    if (id == c->replica->self) report = c->fitness.own;
+    if (id == c->wal_node->self) report = c->fitness.own;
     else if (peer != NULL) report = c->fitness.peers[peer->index];
     pthread_mutex_unlock(&c->lock);
     return report;

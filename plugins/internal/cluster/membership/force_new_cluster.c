@@ -59,7 +59,7 @@ bool force_is_new_cluster(const struct cluster *c)
 bool force_is_sole_voter(const struct cluster *c, uint32_t group)
 {
     return force_is_new_cluster(c) ||
-           (group < REPLICA_IDS_MAX && group_set_has(&c->identity_file->forced, group));
+           (group < WAL_NODE_IDS_MAX && group_set_has(&c->identity_file->forced, group));
 }
 
 static int force_write(struct cluster *c, enum cluster_file_state state,
@@ -67,7 +67,7 @@ static int force_write(struct cluster *c, enum cluster_file_state state,
 {
     if (cluster_file_update(c, state, next)) return 0;
     return error_set(error, LOOM_E_IO, "unsafe recovery failed: cannot write %s/cluster",
-                     c->replica->dir);
+                     c->wal_node->dir);
 }
 
 int force_new_cluster(struct cluster *c, struct error *error)
@@ -106,11 +106,11 @@ int force_command(struct cluster *c, char *at, struct error *error)
     if (c->members->record.bytes > 0 && c->identity_file->single_until != c->recovered)
         command.record = settings_record_bytes(&c->members->record);
     for (uint32_t i = 0; i < c->members->n; i++)
-        n_others += c->members->all[i].id != c->replica->self;
+        n_others += c->members->all[i].id != c->wal_node->self;
     pthread_mutex_unlock(&c->lock);
     snprintf(command.text, sizeof command.text,
              "forced a new single-node cluster on '%s': %u former members were removed",
-             c->replica->node_id, n_others);
+             c->wal_node->node_id, n_others);
     LOG_WARN("cluster", "%s", command.text);
     return members_command_encode(&command, at, error);
 }
@@ -130,7 +130,7 @@ static void send_log_ends(struct cluster *c)
     char at[LOG_END_BYTES];
     struct pack p = pack_into(at, sizeof at);
 
-    uint32_t n = replica_n_ids(c->replica);
+    uint32_t n = wal_node_n_ids(c->wal_node);
 
     pack_u8(&p, RECONCILE_LOG_ENDS);
     pack_u16(&p, (uint16_t)n);
@@ -145,7 +145,7 @@ static void send_log_ends(struct cluster *c)
 
 void force_receive_log_ends(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
 {
-    uint32_t n = unpack_u16(u), n_max = replica_ids_max(c->replica);
+    uint32_t n = unpack_u16(u), n_max = wal_node_ids_max(c->wal_node);
 
     if (n > n_max || unpack_left(u) < n * 16) return;
     pthread_mutex_lock(&c->lock);
@@ -189,7 +189,7 @@ static int check_groups(struct cluster *c, struct error *error)
 {
     uint32_t n = 0, first = 0;
 
-    DATA_GROUPS_EACH (i, c->replica)
+    DATA_GROUPS_EACH (i, c->wal_node)
         if (cluster_has_group(c, i) && log_end_of(cluster_group_at(c, i)).index == 0 && n++ == 0)
             first = i;
     if (n == 0) return 0;
@@ -206,7 +206,7 @@ static int check_peer(struct cluster *c, const struct peer *peer, struct error *
 {
     int more;
 
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
         if (compare_logs(c, peer, i, &more, error) != 0) return LOOM_E_BUSY;
         if (more > 0)
             return error_set(
@@ -269,7 +269,7 @@ static int check_forced_group(struct cluster *c, uint32_t i, bool only_check, st
     for (uint32_t k = 0; rc == 0 && k < config.n; k++) {
         const struct raft_member *member = &config.members[k];
         const struct peer *peer = peer_of_id(c, member->id);
-        bool self = member->id == c->replica->self, present = peer_is_present(peer);
+        bool self = member->id == c->wal_node->self, present = peer_is_present(peer);
 
         if (member->role == RAFT_VOTER) n_voters++, n_present += self || present;
         /* An absent read replica may have applied entries that this node lacks. It would keep them
@@ -280,7 +280,7 @@ static int check_forced_group(struct cluster *c, uint32_t i, bool only_check, st
         rc = present ? compare_logs(c, peer, i, &more, error)
                      : check_lost(c, i, member, only_check, error);
         bool is_better_survivor =
-            present && (more > 0 || (more == 0 && member->id < c->replica->self));
+            present && (more > 0 || (more == 0 && member->id < c->wal_node->self));
 
         if (rc == 0 && is_better_survivor)
             rc = error_set(error, LOOM_E_STATE,
@@ -305,7 +305,7 @@ static int choose_forced_groups(struct cluster *c, bool only_check, struct group
                        "no leader. Run the command on a member (see loomctl cluster status)");
 
     *ret = (struct group_set){0};
-    DATA_GROUPS_EACH (i, c->replica) {
+    DATA_GROUPS_EACH (i, c->wal_node) {
         const struct member *m = cluster_group_at(c, i)->member;
 
         if (cluster_is_led(c, i) || m == NULL || !LOAD_RELAXED(m->voters.belongs)) continue;
@@ -343,7 +343,7 @@ static int check_self(struct cluster *c, struct error *error)
         return error_set(error, LOOM_E_BUSY,
                          "unsafe recovery refused: a leader was lost only recently, and an "
                          "election may still succeed. Try again in a few seconds");
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++)
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++)
         if (log_end_of(cluster_group_at(c, i)).index == LOG_END_LOADING)
             return error_set(error, LOOM_E_BUSY,
                              "unsafe recovery refused: this node is installing a snapshot of group "
@@ -360,14 +360,14 @@ static int check_membership_group(struct cluster *c, struct error *error)
     char missing[256] = "";
     uint32_t n_present = 0;
 
-    cluster_group(c, replica_membership_id(c->replica), &membership);
+    cluster_group(c, wal_node_membership_id(c->wal_node), &membership);
     pthread_mutex_lock(&c->lock);
     for (uint32_t i = 0; i < membership.n_voters && i < membership.n_members; i++) {
         uint64_t id = membership.members[i];
         const struct members_node *node = members_find(c->members, id);
         size_t n = strlen(missing);
 
-        if (id == c->replica->self || peer_is_present(peer_of_id(c, id))) n_present++;
+        if (id == c->wal_node->self || peer_is_present(peer_of_id(c, id))) n_present++;
         else
             snprintf(missing + n, sizeof missing - n, "%s'%s'",
                      n > 0 ? ", " : "; unreachable voters: ",
@@ -391,7 +391,7 @@ static int check_all(struct cluster *c, bool partial, bool only_check, struct gr
     int rc = check_self(c, error);
 
     if (rc != 0) return rc;
-    if (cluster_is_led(c, replica_membership_id(c->replica)))
+    if (cluster_is_led(c, wal_node_membership_id(c->wal_node)))
         return choose_forced_groups(c, only_check, ret, error);
     rc = check_membership_group(c, error);
     if (rc != 0 || partial) return rc;
@@ -456,7 +456,7 @@ int cluster_check_recover(struct cluster *c, bool partial, struct lost_groups *r
     int rc = check_all(c, partial, true, &groups, error);
 
     *ret = (struct lost_groups){0};
-    DATA_GROUPS_EACH (i, c->replica)
+    DATA_GROUPS_EACH (i, c->wal_node)
         if (group_set_has(&groups, i)) ret->ids[ret->n++] = (uint16_t)i;
     return rc;
 }
@@ -509,7 +509,7 @@ static void watch_leaders(struct cluster *c, uint64_t now_ms)
     all_led = all_groups_have_leaders(c);
     track_leaderless(&c->force.leaderless_ms, all_led, now_ms);
     track_leaderless(&c->force.membership_leaderless_ms,
-                     all_led || cluster_is_led(c, replica_membership_id(c->replica)), now_ms);
+                     all_led || cluster_is_led(c, wal_node_membership_id(c->wal_node)), now_ms);
     if (!all_led) send_log_ends(c);
 }
 
@@ -529,6 +529,6 @@ void force_tick(struct cluster *c, uint64_t now_ms)
     error_set(&error, LOOM_E_STATE,
               "unsafe recovery prepared in %s: the lost members will be removed at the next start. "
               "Restart this node",
-              c->replica->dir);
-    replica_broken(c->replica, &error);
+              c->wal_node->dir);
+    wal_node_broken(c->wal_node, &error);
 }

@@ -41,12 +41,12 @@ static void update_leaders(struct cluster *c, const struct peer *peer, struct un
         uint32_t group = unpack_u16(u);
         uint64_t term = unpack_u64(u);
 
-        if (u->bad || group >= replica_ids_max(c->replica)) return;
+        if (u->bad || group >= wal_node_ids_max(c->wal_node)) return;
         leads[group] = true;
         leader_update(c, group, term, peer->id);
     }
     pthread_mutex_lock(&c->lock);
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++)
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++)
         if (c->leaders[i].id == peer->id && !leads[i]) leader_set(c, i, c->leaders[i].term, 0);
     pthread_mutex_unlock(&c->lock);
 }
@@ -66,7 +66,7 @@ static size_t write_gossip(struct cluster *c, char *at, size_t capacity)
     pack_u64(&p, membership_table_epoch(c));
     n_at = p.at;
     pack_u16(&p, 0);
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
         const struct member *m = cluster_group_at(c, i)->member;
 
         if (m == NULL || !LOAD_ACQUIRE(m->leads)) continue;
@@ -116,9 +116,9 @@ static void learn_depths(struct group_map *map, struct loom_slice field)
 static size_t write_fields(struct cluster *c, char at[FIELDS_BYTES])
 {
     struct pack p = pack_into(at + 2, FIELDS_BYTES - 2);
-    const char fault = (char)replica_disk_fault(c->replica);
+    const char fault = (char)wal_node_disk_fault(c->wal_node);
 
-    write_depths(&c->replica->map, &p);
+    write_depths(&c->wal_node->map, &p);
     if (fault != 0) field_put(&p, GOSSIP_FIELD_FAULTS, slice_of(&fault, 1));
     if (fitness_encode(c) != 0) field_put_number(&p, GOSSIP_FIELD_FITNESS, fitness_encode(c));
     ASSERT(!p.full);
@@ -277,7 +277,7 @@ int gossip_receive(struct cluster *c, struct peer *peer, struct loom_slice paylo
     fitness_receive(c, peer, field_number(fields, GOSSIP_FIELD_FITNESS, 0));
     bootstrap_vote_seen(c, peer);
     if (cluster_belongs(c) && peer_is_ours(c, peer) && !peer->removed) {
-        learn_depths(&c->replica->map, field_value(fields, GOSSIP_FIELD_DEPTHS));
+        learn_depths(&c->wal_node->map, field_value(fields, GOSSIP_FIELD_DEPTHS));
         update_leaders(c, peer, &leaders, n);
         if (check_report_receive(c, peer, &u, error) != 0) return LOOM_E_INVALID;
     }

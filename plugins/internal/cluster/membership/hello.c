@@ -72,8 +72,8 @@ static void remember_nonce(struct cluster *c, const uint8_t nonce[16])
 
 static void pack_hello_fields(const struct cluster *c, struct pack *p)
 {
-    field_put_number(p, HELLO_FIELD_UNSHARDED, store_unsharded(c->replica->store));
-    field_put_number(p, HELLO_FIELD_PARTITIONS, c->replica->map.n_groups_max);
+    field_put_number(p, HELLO_FIELD_UNSHARDED, store_unsharded(c->wal_node->store));
+    field_put_number(p, HELLO_FIELD_PARTITIONS, c->wal_node->map.n_groups_max);
     field_put_text(p, HELLO_FIELD_ZONE, c->settings.labels.zone);
     field_put_text(p, HELLO_FIELD_MACHINE, c->settings.labels.machine);
     field_put_number(p, HELLO_FIELD_READER, c->settings.labels.is_reader);
@@ -86,7 +86,7 @@ static void pack_hello_fields(const struct cluster *c, struct pack *p)
 size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t capacity)
 {
     const struct cluster_settings *s = &c->settings;
-    const struct replica *r = c->replica;
+    const struct wal_node *w = c->wal_node;
     uint32_t flags = (c->has_secret ? FLAG_SECRET : 0) | (s->lease ? FLAG_LEASE : 0) |
                      (LOAD_RELAXED(c->pristine) ? FLAG_EMPTY : 0) |
                      (cluster_is_removed(c) ? FLAG_REMOVED : 0);
@@ -97,17 +97,17 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
     pack_u16(&p, protocol_newest());
     pack_u16(&p, (uint16_t)LOAD_RELAXED(c->protocol));
     pack_u16(&p, (uint16_t)flags);
-    pack_u64(&p, r->self);
-    pack_bytes(&p, r->uuid, 16);
+    pack_u64(&p, w->self);
+    pack_bytes(&p, w->uuid, 16);
     pack_bytes(&p, c->id, 16);
     pack_u8(&p, (uint8_t)bootstrap_state(c));
-    pack_u16(&p, (uint16_t)r->map.n_initial);
+    pack_u16(&p, (uint16_t)w->map.n_initial);
     pack_u16(&p, s->peer_port);
     pack_u16(&p, s->client_port);
     pack_u32(&p, s->election_ms);
     pack_u32(&p, s->heartbeat_ms);
     pack_bytes(&p, nonce, 16);
-    pack_text(&p, r->node_id);
+    pack_text(&p, w->node_id);
     pack_text(&p, s->host);
     uint8_t n_connected = 0;
 
@@ -162,7 +162,7 @@ static int hello_parse(const struct cluster *c, struct loom_slice payload, struc
     unpack_text(&u, ret->name, sizeof ret->name);
     unpack_text(&u, ret->host, sizeof ret->host);
     for (uint32_t n = unpack_u8(&u); n > 0 && !u.bad; n--)
-        if (unpack_u64(&u) == c->replica->self) ret->has_us = true;
+        if (unpack_u64(&u) == c->wal_node->self) ret->has_us = true;
     /* Like the membership table, accept only ASCII in the host. */
     for (const char *at = ret->host; *at != '\0'; at++) u.bad |= *at & 0x80;
     ret->plugins = unpack_rest(&u);
@@ -190,7 +190,7 @@ int cluster_hello_name(const struct cluster *c, struct loom_slice payload,
 
     if (rc != 0) return rc;
     memcpy(ret, h.name, CLUSTER_NAME_BYTES);
-    *ret_is_own = strcmp(h.name, c->replica->node_id) == 0;
+    *ret_is_own = strcmp(h.name, c->wal_node->node_id) == 0;
     return 0;
 }
 
@@ -230,20 +230,20 @@ static int check_mode(struct cluster *c, const struct hello *h, struct error *er
                          h->name, lease_ms != 0 ? "cache" : "replicated",
                          lease_ms != 0 ? "replicated" : "cache");
     if (lease_ms == 0) return 0;
-    if (lease_ms != c->settings.cache_lease_ms || h->n_groups != c->replica->map.n_initial)
+    if (lease_ms != c->settings.cache_lease_ms || h->n_groups != c->wal_node->map.n_initial)
         return error_set(error, LOOM_E_INVALID,
                          "cache settings mismatch: peer '%s' has cluster.cache_lease = %" PRIu64
                          "ms and storage.partitions = %u, but this node has %ums and %u. Both "
                          "must be the same on all nodes",
                          h->name, lease_ms, h->n_groups, c->settings.cache_lease_ms,
-                         c->replica->map.n_initial);
-    if (unsharded_of(h) != store_unsharded(c->replica->store))
+                         c->wal_node->map.n_initial);
+    if (unsharded_of(h) != store_unsharded(c->wal_node->store))
         return error_set(error, LOOM_E_INVALID,
                          "cache settings mismatch: peer '%s' has other unsharded databases. Give "
                          "all nodes the same values of [database.N] sharded",
                          h->name);
-    if (h->id == c->replica->self ? memcmp(h->uuid, c->replica->uuid, 16) != 0
-                                  : peer_is_linked(peer) && memcmp(h->uuid, peer->uuid, 16) != 0)
+    if (h->id == c->wal_node->self ? memcmp(h->uuid, c->wal_node->uuid, 16) != 0
+                                   : peer_is_linked(peer) && memcmp(h->uuid, peer->uuid, 16) != 0)
         return error_set(error, LOOM_E_INVALID,
                          "duplicate node name '%s': a running node has the same name as the node "
                          "at %s:%u. Unless that node has just restarted, change its node.id",
@@ -288,15 +288,15 @@ static int hello_check(struct cluster *c, struct loom_slice payload, struct hell
 
     if (rc == 0) rc = check_mode(c, h, error);
     if (rc != 0) return rc;
-    if (h->id == c->replica->self)
+    if (h->id == c->wal_node->self)
         return error_set(error, LOOM_E_INVALID,
-                         memcmp(h->uuid, c->replica->uuid, 16) == 0 &&
-                                 strcmp(h->name, c->replica->node_id) == 0
+                         memcmp(h->uuid, c->wal_node->uuid, 16) == 0 &&
+                                 strcmp(h->name, c->wal_node->node_id) == 0
                              ? CLUSTER_OWN_CONNECTION
                              : "duplicate node id: another node was started from a copy of this "
                                "node's data directory");
     if (cluster_is_removed(c)) return error_set(error, LOOM_E_INVALID, "%s", CLUSTER_REMOVED);
-    if (strcmp(h->name, c->replica->node_id) == 0)
+    if (strcmp(h->name, c->wal_node->node_id) == 0)
         return error_set(error, LOOM_E_INVALID,
                          "duplicate node name '%s': it is used by this node and by the node at "
                          "%s:%u. Change node.id on one of them",
@@ -354,7 +354,7 @@ static bool new_link_wins(const struct cluster *c, const struct peer *peer, cons
          * identified this node on it. */
         return !h->has_us && age_ms >= YOUNG_MS;
     }
-    if (outbound == (c->replica->self < peer->id)) return !(h->has_us && age_ms >= SETTLED_MS);
+    if (outbound == (c->wal_node->self < peer->id)) return !(h->has_us && age_ms >= SETTLED_MS);
     return !h->has_us && age_ms >= SETTLED_MS;
 }
 
@@ -450,7 +450,7 @@ static bool proves_a_secret(const struct cluster *c, uint64_t from,
     bool is_proven = false;
 
     for (size_t i = 0; i < SECRETS_MAX && *c->secrets[i] != '\0'; i++) {
-        if (!compute_proof(c->secrets[i], from, c->replica->self, proofs->nonce, expected))
+        if (!compute_proof(c->secrets[i], from, c->wal_node->self, proofs->nonce, expected))
             continue;
         for (size_t k = 0; k < proofs->n; k++)
             is_proven |= bytes_equal_secret(slice_of(proofs->all[k], PROOF_BYTES),
@@ -471,7 +471,8 @@ void hello_prove(struct cluster *c, struct peer *peer)
     struct loom_slice message = slice_of(proofs, 1);
 
     for (size_t i = 0; i < SECRETS_MAX && *c->secrets[i] != '\0'; i++) {
-        compute_proof(c->secrets[i], c->replica->self, peer->id, peer->nonce, proofs + message.len);
+        compute_proof(c->secrets[i], c->wal_node->self, peer->id, peer->nonce,
+                      proofs + message.len);
         message.len += PROOF_BYTES;
     }
     link_put(peer->out, LINK_BOOTSTRAP, LINK_CHANNEL_CONTROL, &message, 1);
@@ -562,7 +563,7 @@ void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms)
     detector_heartbeat(&peer->detector, now_ms);
     pthread_mutex_unlock(&c->lock);
     STORE_RELAXED(peer->suspected, false);
-    peer->mismatched_dbs = peer->unsharded_dbs ^ store_unsharded(c->replica->store);
+    peer->mismatched_dbs = peer->unsharded_dbs ^ store_unsharded(c->wal_node->store);
     peer_set_link(peer, PEER_LINKED);
     unsharded_update(c);
     LOG_INFO("cluster", "peer connected: %s (id %016" PRIx64 ") at %s:%u", peer->name, peer->id,

@@ -28,22 +28,22 @@ static void report_cannot_join(struct cluster *c, const struct peer *peer, const
  * groups than the cluster has. It rewrites the node's identity file and restarts the process. */
 static void adopt_group_count(struct cluster *c, const struct peer *peer)
 {
-    struct replica *r = c->replica;
-    uint32_t n_local = r->map.n_initial;
+    struct wal_node *w = c->wal_node;
+    uint32_t n_local = w->map.n_initial;
     struct error error;
 
     if (LOAD_RELAXED(c->must_not_restart)) return;
-    if (peer->n_groups > r->map.n_groups_max) {
+    if (peer->n_groups > w->map.n_groups_max) {
         error_set(&error, LOOM_E_CONFIG,
                   "cannot join the cluster of '%s': it has %u groups, but storage.partitions "
                   "allows only %u on this node. Set it to at least the number of groups",
-                  peer->name, peer->n_groups, r->map.n_groups_max);
+                  peer->name, peer->n_groups, w->map.n_groups_max);
         report_cannot_join(c, peer, &error);
         return;
     }
     /* Withdraw the vote first, because it records the old number of groups. */
     if (!c->pristine && !cluster_file_update(c, CLUSTER_FILE_NOTHING, NULL)) return;
-    if (identity_write(r, peer->n_groups, &error) == 0) {
+    if (identity_write(w, peer->n_groups, &error) == 0) {
         LOG_INFO("cluster",
                  "restarting this empty node to adopt the cluster's number of groups (%u)",
                  peer->n_groups);
@@ -53,7 +53,7 @@ static void adopt_group_count(struct cluster *c, const struct peer *peer)
                   "created for %u. The directory has been converted. Start the node again",
                   peer->n_groups, n_local);
     }
-    replica_broken(r, &error);
+    wal_node_broken(w, &error);
 }
 
 /* is_join_target() returns true if the peer is in the cluster that this node voted for, or in an
@@ -100,10 +100,10 @@ void join_tick(struct cluster *c, uint64_t now_ms)
     memcpy(next.id, peer->cluster_id, 16);
     pthread_mutex_lock(&c->lock);
     bool known = memcmp(m->cluster, next.id, 16) == 0 &&
-                 members_state(m, c->replica->self) != MEMBER_UNKNOWN;
+                 members_state(m, c->wal_node->self) != MEMBER_UNKNOWN;
     next.replicas = m->replicas;
     pthread_mutex_unlock(&c->lock);
-    if (!cluster_belongs(c) && next.n_groups != c->replica->map.n_initial) {
+    if (!cluster_belongs(c) && next.n_groups != c->wal_node->map.n_initial) {
         adopt_group_count(c, peer);
     } else if (!known && now_ms >= c->next_join_ms) {
         c->next_join_ms = now_ms + JOIN_RETRY_MS;
@@ -170,7 +170,8 @@ static int join_decide(struct cluster *c, const struct peer *peer, struct member
                          peer->name, MEMBERS_MAX);
     if (named == NULL) return 0;
     holder = peer_of_id(c, named->id);
-    if (named->id == c->replica->self || (peer_is_linked(holder) && named->state != MEMBER_LEAVING))
+    if (named->id == c->wal_node->self ||
+        (peer_is_linked(holder) && named->state != MEMBER_LEAVING))
         return error_set(error, LOOM_E_STATE,
                          "duplicate node name '%s': it is used by the connected member %016" PRIx64
                          " and by the joining node %016" PRIx64

@@ -24,7 +24,7 @@
  * restart of that node. */
 #define KEPT_MS 60000u
 #define FIT_WARNING_MS 30000u
-#define REPORT_BYTES_MAX (36u + REPLICA_GROUPS_MAX * LEVELS_BYTES)
+#define REPORT_BYTES_MAX (36u + WAL_NODE_GROUPS_MAX * LEVELS_BYTES)
 /* A report is sent early when the usage has changed by 1/8 of its distance from the limit, and by
  * at least 1/1024 of the limit. */
 #define DISTANCE_PARTS 8
@@ -34,20 +34,20 @@
 /* Reports are at least 2 ms apart, and 1 ms more for every 16 groups. */
 #define PAUSE_MS(n_groups) (2u + (n_groups) / 16u)
 
-_Static_assert(REPLICA_GROUPS_MAX <= LEVEL_GROUPS_MAX, "level_compute() must accept all groups");
+_Static_assert(WAL_NODE_GROUPS_MAX <= LEVEL_GROUPS_MAX, "level_compute() must accept all groups");
 
 static const struct levels no_levels = {LEVEL_NONE, LEVEL_NONE, LEVEL_NONE};
 
 /* reports_of() returns the reports about a pool, or NULL if memory ran out. */
 static struct pool_reports *reports_of(struct cluster *c, uint32_t pool)
 {
-    size_t n = c->replica->map.n_groups_max;
+    size_t n = c->wal_node->map.n_groups_max;
     struct pool_reports *s = c->level_reports->of[pool];
 
     if (s != NULL) return s;
     s = mem_zalloc(MEM_OTHER, sizeof *s + (CLUSTER_NODES_MAX + 1) * n * sizeof s->all[0]);
     if (s == NULL) return NULL;
-    s->pool = store_pool_at(c->replica->store, pool);
+    s->pool = store_pool_at(c->wal_node->store, pool);
     s->own.groups = s->all;
     for (size_t i = 0; i < CLUSTER_NODES_MAX; i++) s->peers[i].groups = s->all + (i + 1) * n;
     return c->level_reports->of[pool] = s;
@@ -108,11 +108,11 @@ static void compute_fitting(const struct cluster *c, const struct pool_reports *
                             const struct level_load *bytes, const struct level_load *items)
 {
     int64_t used_items = s->used_items;
-    const struct store *store = c->replica->store;
+    const struct store *store = c->wal_node->store;
     const struct level_report *own = &s->own;
     bool evicts_cold = own->has_tier && pool_evicts(s->pool);
     int64_t surplus = evicts_cold ? store_tier(store)->surplus_items(store) : 0,
-            levels[REPLICA_GROUPS_MAX];
+            levels[WAL_NODE_GROUPS_MAX];
     int64_t limit = surplus < used_items ? used_items - surplus : 1;
 
     level_compute(items, own->n_groups, surplus > 0 ? limit : 0, levels);
@@ -205,14 +205,14 @@ static void note_position(const struct pool *pool, struct group *group, struct g
 static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_ms)
 {
     struct level_report *own = &s->own;
-    const struct store *store = c->replica->store;
-    struct level_load bytes[REPLICA_GROUPS_MAX], items[REPLICA_GROUPS_MAX];
-    int64_t levels[REPLICA_GROUPS_MAX];
-    uint32_t n = own->n_groups = replica_n_groups(c->replica);
-    bool frozen[REPLICA_GROUPS_MAX], has_new_limits = limits_changed(s);
+    const struct store *store = c->wal_node->store;
+    struct level_load bytes[WAL_NODE_GROUPS_MAX], items[WAL_NODE_GROUPS_MAX];
+    int64_t levels[WAL_NODE_GROUPS_MAX];
+    uint32_t n = own->n_groups = wal_node_n_groups(c->wal_node);
+    bool frozen[WAL_NODE_GROUPS_MAX], has_new_limits = limits_changed(s);
     struct group_route routes[STORE_PARTITIONS_MAX];
 
-    group_map_copy_routes(&c->replica->map, routes);
+    group_map_copy_routes(&c->wal_node->map, routes);
     own->time_ms = now_ms;
     own->has_tier = store_has_tier(store) && s->pool->index == POOL_SHARED;
     own->pools = store_pools(store);
@@ -225,7 +225,7 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
     if (s->pool->index == POOL_SHARED) STORE_RELAXED(c->memory_limit, memory_limit_of(own));
     s->used_bytes = s->used_items = 0;
     for (uint32_t i = 0; i < n; i++) {
-        uint32_t id = group_map_id(&c->replica->map, i);
+        uint32_t id = group_map_id(&c->wal_node->map, i);
         struct group *group = cluster_group_at(c, id);
 
         stall_lock(&group->lock);
@@ -256,7 +256,7 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
     for (uint32_t i = 0; i < n; i++) own->groups[i].levels.items = levels[i];
     compute_fitting(c, s, bytes, items);
     for (uint32_t i = 0; i < n; i++) {
-        uint32_t id = group_map_id(&c->replica->map, i);
+        uint32_t id = group_map_id(&c->wal_node->map, i);
 
         /* The keys of a group that this node has not heard of still count for its parent. */
         if (routes[cluster_group_at(c, id)->first_partition].id != id)
@@ -277,11 +277,11 @@ static bool has_moved(int64_t was, int64_t is, int64_t limit)
 static bool own_is_outdated(const struct cluster *c, const struct pool_reports *s)
 {
     if (limits_changed(s) || s->own.evicts != evicts_of(s->pool) ||
-        s->own.n_groups != replica_n_groups(c->replica))
+        s->own.n_groups != wal_node_n_groups(c->wal_node))
         return true;
     /* The level of a single group is the limit, whatever its size. */
-    if (replica_n_groups(c->replica) == 1) return false;
-    struct pool_usage usage = pool_usage(s->pool, 0, store_n_partitions(c->replica->store));
+    if (wal_node_n_groups(c->wal_node) == 1) return false;
+    struct pool_usage usage = pool_usage(s->pool, 0, store_n_partitions(c->wal_node->store));
 
     return has_moved(s->used_bytes, usage.bytes, pool_uses_tier(s->pool) ? 0 : s->own.max_bytes) ||
            has_moved(s->used_items, usage.items, s->own.max_items);
@@ -343,7 +343,7 @@ static int64_t unpack_size(struct unpack *u)
 static void keep_lossless(struct cluster *c, uint64_t now_ms)
 {
     struct level_reports *all = c->level_reports;
-    struct store *store = c->replica->store;
+    struct store *store = c->wal_node->store;
     uint32_t pools = 0, dbs = 0;
 
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
@@ -402,13 +402,13 @@ static void receive_levels(struct cluster *c, struct pool_reports *s, const stru
     head->restore_stamp = unpack_u64(u);
     uint32_t n = head->n_groups = unpack_u16(u);
 
-    if (u->bad || n > c->replica->map.n_groups_max || unpack_left(u) < n * LEVELS_BYTES) return;
+    if (u->bad || n > c->wal_node->map.n_groups_max || unpack_left(u) < n * LEVELS_BYTES) return;
     bool is_comparable = head->max_bytes != 0 && !head->has_tier && !s->own.has_tier &&
                          head->pools == s->own.pools && n == s->own.n_groups &&
                          report->id == head->id && report->n_groups == n;
 
     *report = *head;
-    store_merge_restore(c->replica->store, head->restore_stamp);
+    store_merge_restore(c->wal_node->store, head->restore_stamp);
     if (s->pool->index == POOL_SHARED)
         STORE_RELAXED(c->peers[peer->index].memory_limit, memory_limit_of(head));
     for (uint32_t i = 0; i < n; i++) {
@@ -424,7 +424,7 @@ static void receive_levels(struct cluster *c, struct pool_reports *s, const stru
         copy->sample_term = unpack_u64(u);
         copy->sample_bytes = unpack_size(u);
         if (is_comparable && copy->sample_index != 0 && s->own.groups[i].applied != 0)
-            compare_copy(s->pool, cluster_group_at(c, group_map_id(&c->replica->map, i)), copy);
+            compare_copy(s->pool, cluster_group_at(c, group_map_id(&c->wal_node->map, i)), copy);
         else copy->overhead_bytes = 0;
         report->overhead_bytes += copy->overhead_bytes;
     }
@@ -556,7 +556,7 @@ static void apply_report(const struct pool_reports *s, const struct level_report
                          const struct group *group, bool holds_all, struct levels *share)
 {
     const struct level_report *own = &s->own;
-    uint32_t ordinal = group_map_ordinal(&group->replica->map, group->index);
+    uint32_t ordinal = group_map_ordinal(&group->wal_node->map, group->index);
     bool lacks_grace = RESTORE_PHASE(own->restore_stamp) == RESTORE_LOADED &&
                        RESTORE_PHASE(report->restore_stamp) != RESTORE_LOADED;
 
@@ -601,7 +601,7 @@ static void update_share(struct cluster *c, const struct pool_reports *s, struct
                          bool holds_all, uint64_t now_ms)
 {
     bool is_shared = s->pool->index == POOL_SHARED;
-    uint32_t ordinal = group_map_ordinal(&c->replica->map, group->index);
+    uint32_t ordinal = group_map_ordinal(&c->wal_node->map, group->index);
     struct levels levels = own_levels(s, ordinal);
     struct raft_config config = {0};
 
@@ -625,7 +625,7 @@ static void update_share(struct cluster *c, const struct pool_reports *s, struct
     group->share.limited &= s->own.pools & ~s->pool->bit;
     if (memcmp(&levels, &no_levels, sizeof levels) != 0) group->share.limited |= s->pool->bit;
     if (is_shared) group->share.pools = s->own.pools;
-    group->share.is_one_of_many = replica_n_groups(c->replica) > 1;
+    group->share.is_one_of_many = wal_node_n_groups(c->wal_node) > 1;
     bool trims = member_leads(group) && share_needs_trim(group);
 
     pthread_mutex_unlock(&group->lock);
@@ -643,7 +643,7 @@ static double estimate_bytes(struct cluster *c, const struct pool *pool)
 {
     double least = -1;
 
-    DATA_GROUPS_EACH (i, c->replica) {
+    DATA_GROUPS_EACH (i, c->wal_node) {
         struct group *group = cluster_group_at(c, i);
 
         if (group->member == NULL || !member_leads(group)) continue;
@@ -655,7 +655,7 @@ static double estimate_bytes(struct cluster *c, const struct pool *pool)
 
         if (least < 0 || (density >= 0 && density < least)) least = density;
     }
-    return least * c->replica->map.n_partitions;
+    return least * c->wal_node->map.n_partitions;
 }
 
 static bool is_placed_on(struct cluster *c, uint32_t group, uint64_t node)
@@ -679,7 +679,7 @@ static bool restored_keys_fit(struct cluster *c, const struct pool_reports *s,
 
     for (uint32_t i = 0; i < report->n_groups; i++) {
         bool gets =
-            peer->labels.is_reader || is_placed_on(c, group_map_id(&c->replica->map, i), peer->id);
+            peer->labels.is_reader || is_placed_on(c, group_map_id(&c->wal_node->map, i), peer->id);
 
         bytes += gets ? s->newest[i].bytes : report->groups[i].used_bytes;
         items += gets ? s->newest[i].items : report->groups[i].used_items;
@@ -708,7 +708,7 @@ static enum plan_fit fit_after_restore(struct cluster *c, const struct peer *pee
     const struct level_report *shared =
         fresh_report(c->level_reports->of[POOL_SHARED], peer, now_ms);
 
-    POOLS_EACH (i, store_pools(c->replica->store) & shared->pools) {
+    POOLS_EACH (i, store_pools(c->wal_node->store) & shared->pools) {
         const struct pool_reports *s = c->level_reports->of[i];
 
         if (s == NULL || s->combined_ms == 0 || fresh_report(s, peer, now_ms) == NULL)
@@ -721,13 +721,13 @@ static enum plan_fit fit_after_restore(struct cluster *c, const struct peer *pee
 enum plan_fit level_report_fit(struct cluster *c, const struct peer *peer, bool is_reader,
                                uint64_t now_ms)
 {
-    bool is_restored = store_restore_phase(c->replica->store) != RESTORE_OFF;
+    bool is_restored = store_restore_phase(c->wal_node->store) != RESTORE_OFF;
 
     if (!is_reader && !is_restored) return PLAN_FIT_ENOUGH;
     if (fresh_report(c->level_reports->of[POOL_SHARED], peer, now_ms) == NULL)
         return PLAN_FIT_UNKNOWN;
     if (is_restored) return fit_after_restore(c, peer, now_ms);
-    POOLS_EACH (i, store_pools(c->replica->store)) {
+    POOLS_EACH (i, store_pools(c->wal_node->store)) {
         const struct pool_reports *s = c->level_reports->of[i];
         const struct level_report *report = s != NULL ? fresh_report(s, peer, now_ms) : NULL;
 
@@ -742,7 +742,7 @@ enum plan_fit level_report_fit(struct cluster *c, const struct peer *peer, bool 
  * from a group. Its copy does not grow during that time. */
 static bool keeps_group(struct cluster *c, uint32_t group)
 {
-    return is_placed_on(c, group, c->replica->self) && holds_group(cluster_group_at(c, group));
+    return is_placed_on(c, group, c->wal_node->self) && holds_group(cluster_group_at(c, group));
 }
 
 static void update_shares(struct cluster *c, struct pool_reports *s, uint64_t now_ms)
@@ -752,10 +752,10 @@ static void update_shares(struct cluster *c, struct pool_reports *s, uint64_t no
     memset(s->newest, 0, sizeof s->newest);
     each_report(c, s, now_ms, note_newest);
     each_report(c, s, now_ms, sum_outdated);
-    DATA_GROUPS_EACH (i, c->replica)
-        if (replica_n_groups(c->replica) > 1 && cluster_has_group(c, i))
+    DATA_GROUPS_EACH (i, c->wal_node)
+        if (wal_node_n_groups(c->wal_node) > 1 && cluster_has_group(c, i))
             holds_all &= keeps_group(c, i);
-    DATA_GROUPS_EACH (i, c->replica)
+    DATA_GROUPS_EACH (i, c->wal_node)
         if (holds_group(cluster_group_at(c, i)))
             update_share(c, s, cluster_group_at(c, i), holds_all, now_ms);
     s->changed = false;
@@ -766,7 +766,7 @@ static void update_shares(struct cluster *c, struct pool_reports *s, uint64_t no
 static uint64_t tick_pool(struct cluster *c, struct pool_reports *s, uint64_t heartbeat_ms,
                           uint64_t now_ms)
 {
-    uint64_t pause_ms = PAUSE_MS(replica_n_groups(c->replica));
+    uint64_t pause_ms = PAUSE_MS(wal_node_n_groups(c->wal_node));
     uint64_t due_ms = own_is_outdated(c, s) ? s->own.time_ms + pause_ms
                                             : cadence_next_ms(c, s->own.time_ms, heartbeat_ms);
 
@@ -791,7 +791,7 @@ uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms)
     if (!cluster_belongs(c)) return next_ms;
     int64_t n_items = 0;
 
-    POOLS_EACH (i, store_pools(c->replica->store)) {
+    POOLS_EACH (i, store_pools(c->wal_node->store)) {
         struct pool_reports *s = reports_of(c, i);
         uint64_t due_ms = s != NULL ? tick_pool(c, s, heartbeat_ms, now_ms) : next_ms;
 
@@ -799,6 +799,6 @@ uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms)
         for (uint32_t k = 0; s != NULL && k < s->own.n_groups; k++) n_items += s->newest[k].items;
     }
     awaited_keys_tick(c, now_ms);
-    STORE_RELAXED(store_extensions(c->replica->store)->cluster_items, n_items);
+    STORE_RELAXED(store_extensions(c->wal_node->store)->cluster_items, n_items);
     return next_ms;
 }

@@ -44,12 +44,12 @@ struct pool_reports {
     uint64_t repeat_ms;   /* Time at which an unchanged report is sent again. */
     uint64_t combined_ms; /* Time at which the shares were set. */
     /* This node's levels from the last time that each group had a leader. */
-    struct levels when_led[REPLICA_GROUPS_MAX];
+    struct levels when_led[WAL_NODE_GROUPS_MAX];
     /* For each group, the most advanced copy that any node has reported. */
     struct newest_copy {
         uint64_t applied;
         int64_t bytes, items; /* The bytes are those that this node's copy would have. */
-    } newest[REPLICA_GROUPS_MAX];
+    } newest[WAL_NODE_GROUPS_MAX];
     struct group_report all[]; /* Storage for the `groups` of all reports. */
 };
 

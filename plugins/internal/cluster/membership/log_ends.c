@@ -31,7 +31,7 @@ bool log_ends_has_log(struct cluster *c, uint64_t id, uint32_t group, bool *ret)
 {
     const struct peer *peer = peer_of_id(c, id);
 
-    if (id == c->replica->self) {
+    if (id == c->wal_node->self) {
         *ret = log_end_of(cluster_group_at(c, group)).index != 0;
         return true;
     }

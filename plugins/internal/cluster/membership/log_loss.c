@@ -33,9 +33,9 @@
 void log_loss_remember(struct cluster *c, struct peer *peer)
 {
     if (peer->acked == NULL)
-        peer->acked = mem_alloc(MEM_OTHER, replica_ids_max(c->replica) * sizeof *peer->acked);
+        peer->acked = mem_alloc(MEM_OTHER, wal_node_ids_max(c->wal_node) * sizeof *peer->acked);
     if (peer->acked == NULL) return; /* Without memory, the check is skipped. */
-    for (uint32_t i = 0; i < replica_ids_max(c->replica); i++) {
+    for (uint32_t i = 0; i < wal_node_ids_max(c->wal_node); i++) {
         struct group *group = cluster_group_at(c, i);
 
         peer->acked[i] = (struct acked){.reported = UINT64_MAX};
@@ -55,7 +55,7 @@ void log_loss_send_state(struct cluster *c, struct peer *peer)
     char at[LOG_STATE_BYTES];
     struct pack p = pack_into(at, sizeof at);
 
-    uint32_t n = replica_n_ids(c->replica);
+    uint32_t n = wal_node_n_ids(c->wal_node);
 
     pack_u8(&p, BOOTSTRAP_MSG_LOG_STATE);
     pack_u16(&p, (uint16_t)n);
@@ -135,7 +135,7 @@ static void log_loss_found(struct cluster *c, struct peer *peer, uint32_t i, uin
                        raft_term(group->raft) == peer->acked[i].term;
     pthread_mutex_unlock(&group->lock);
     if (!leads_still) return;
-    if (LOAD_RELAXED(c->replica->sync) == WAL_SYNC_ALWAYS) {
+    if (LOAD_RELAXED(c->wal_node->sync) == WAL_SYNC_ALWAYS) {
         log_loss_send_report(peer, i, last, index);
         return;
     }
@@ -152,11 +152,11 @@ int log_loss_receive_state(struct cluster *c, struct peer *peer, struct unpack *
     uint32_t n = unpack_u16(u);
 
     if (!cluster_belongs(c) || peer->acked == NULL) return 0;
-    if (n > replica_ids_max(c->replica) || unpack_left(u) < n * 16)
+    if (n > wal_node_ids_max(c->wal_node) || unpack_left(u) < n * 16)
         return error_set(
             error, LOOM_E_INVALID,
             "invalid log state message: peer '%s' reports %u groups, but this node has at most %u",
-            peer->name, n, replica_ids_max(c->replica));
+            peer->name, n, wal_node_ids_max(c->wal_node));
     for (uint32_t i = 0; i < n; i++) {
         uint64_t term = unpack_u64(u), last = unpack_u64(u);
         struct acked *acked = &peer->acked[i];
@@ -174,7 +174,7 @@ int log_loss_receive_state(struct cluster *c, struct peer *peer, struct unpack *
 static bool is_implausible(const struct cluster *c, const struct peer *peer, uint32_t group,
                            uint64_t index)
 {
-    return group >= replica_ids_max(c->replica) ||
+    return group >= wal_node_ids_max(c->wal_node) ||
            (peer->acked != NULL && index <= peer->acked[group].reported);
 }
 
@@ -198,7 +198,7 @@ int log_loss_receive_report(struct cluster *c, const struct peer *peer, struct u
         "data loss detected in %s: group %u no longer has entry %" PRIu64
         ", which this node acknowledged to '%s'. An old copy of the data directory was restored, "
         "or the disk lost synced writes. Move the directory away to rejoin as a new node",
-        c->replica->dir, group, index, peer->name);
-    replica_broken(c->replica, &why);
+        c->wal_node->dir, group, index, peer->name);
+    wal_node_broken(c->wal_node, &why);
     return 0;
 }

@@ -34,7 +34,7 @@ static bool nth_member(struct cluster *c, uint32_t i, struct members_node *ret)
 static int check_no_survivor(struct cluster *c, const struct members_node *node,
                              struct error *error)
 {
-    for (uint32_t i = 0; i < replica_ids_max(c->replica); i++) {
+    for (uint32_t i = 0; i < wal_node_ids_max(c->wal_node); i++) {
         bool has_log = false;
 
         if (cluster_is_led(c, i)) continue;
@@ -83,19 +83,19 @@ int lost_groups_choose(struct cluster *c, bool only_check, struct lost_groups *r
     struct members_node oldest = {0};
     int rc;
 
-    if (!cluster_is_led(c, replica_membership_id(c->replica)))
+    if (!cluster_is_led(c, wal_node_membership_id(c->wal_node)))
         return error_set(error, LOOM_E_BUSY,
                          REFUSED "the membership group has no leader. If it has lost its majority, "
                                  "use loomctl cluster recover --unsafe");
     if ((rc = check_members(c, only_check, error)) != 0) return rc;
     for (uint32_t i = 0; nth_member(c, i, &oldest); i++)
         if (!oldest.labels.is_reader) break;
-    if (oldest.id != c->replica->self && !only_check) {
+    if (oldest.id != c->wal_node->self && !only_check) {
         snprintf(ret->node, sizeof ret->node, "%s", oldest.name);
         return 0;
     }
-    DATA_GROUPS_EACH (i, c->replica) {
-        int depth = group_map_routed_depth(&c->replica->map, i);
+    DATA_GROUPS_EACH (i, c->wal_node) {
+        int depth = group_map_routed_depth(&c->wal_node->map, i);
 
         if (depth < 0 || cluster_is_led(c, i)) continue;
         /* A node without a replica has not followed the group's splits. */
@@ -108,9 +108,10 @@ int lost_groups_choose(struct cluster *c, bool only_check, struct lost_groups *r
 static int restart_group(struct cluster *c, uint32_t i, struct error *error)
 {
     struct group *group = cluster_group_at(c, i);
-    struct raft_config config = {.n = 1, .members = {{.id = c->replica->self, .role = RAFT_VOTER}}};
+    struct raft_config config = {.n = 1,
+                                 .members = {{.id = c->wal_node->self, .role = RAFT_VOTER}}};
 
-    snprintf(config.members[0].address, RAFT_ADDRESS_BYTES, "%s", c->replica->node_id);
+    snprintf(config.members[0].address, RAFT_ADDRESS_BYTES, "%s", c->wal_node->node_id);
     pthread_mutex_lock(&c->lock);
     /* Other nodes ignore a leader whose term is older than one that they remember. The last term
      * of a lost group may be unknown, so each epoch of the membership table reserves a range. */
@@ -135,9 +136,9 @@ void lost_groups_restart(struct cluster *c, const struct group_set *groups)
 {
     struct error error;
 
-    DATA_GROUPS_EACH (i, c->replica)
+    DATA_GROUPS_EACH (i, c->wal_node)
         if (group_set_has(groups, i) && restart_group(c, i, &error) != 0) {
-            replica_broken(c->replica, &error);
+            wal_node_broken(c->wal_node, &error);
             return;
         }
 }
@@ -145,7 +146,7 @@ void lost_groups_restart(struct cluster *c, const struct group_set *groups)
 /* The leader's own table is old if it has lost the file `members` too, so all peers count. */
 static bool has_newest_table(struct cluster *c)
 {
-    uint32_t group = replica_membership_id(c->replica);
+    uint32_t group = wal_node_membership_id(c->wal_node);
     uint64_t epoch = membership_table_epoch(c);
     const struct peer *leader = peer_of_id(c, leader_of(c, group));
 
@@ -160,13 +161,13 @@ void lost_groups_confirm(struct cluster *c)
 {
     if (!LOAD_RELAXED(c->is_unconfirmed) || !has_newest_table(c)) return;
     pthread_mutex_lock(&c->lock);
-    bool has_applied = members_state(c->members, c->replica->self) != MEMBER_UNKNOWN &&
+    bool has_applied = members_state(c->members, c->wal_node->self) != MEMBER_UNKNOWN &&
                        settings_record_id(&c->members->record) == c->record.applied_id;
     pthread_mutex_unlock(&c->lock);
     if (!has_applied) return;
     STORE_RELEASE(c->record.is_awaited, false);
     STORE_RELAXED(c->is_unconfirmed, false);
     /* A group that this node alone is a member of can now serve. */
-    DATA_GROUPS_EACH (i, c->replica) STORE_RELEASE(cluster_group_at(c, i)->waiting, 1);
+    DATA_GROUPS_EACH (i, c->wal_node) STORE_RELEASE(cluster_group_at(c, i)->waiting, 1);
     cluster_wake(c);
 }

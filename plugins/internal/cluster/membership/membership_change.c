@@ -53,7 +53,7 @@ static void read_placement(const struct cluster *c, uint32_t group, struct plan_
 {
     ret->n = reconciler_placement(c, group, &ret->ids);
     ret->readers = c->reconciler->readers;
-    if (ret->n > 0 && group != replica_membership_id(c->replica))
+    if (ret->n > 0 && group != wal_node_membership_id(c->wal_node))
         ret->n_readers = c->reconciler->n_readers;
 }
 
@@ -69,7 +69,7 @@ static void view_node(const struct group *group, uint64_t id, enum plan_role rol
     node->domain = domain_of(c->reconciler, id);
     if (role == PLAN_LEARNER) node->catching = raft_catch_up(group->raft, id);
     if (role != PLAN_OUTSIDE) node->lacks_data = check_lacks_data(group, id);
-    if (id == c->replica->self) node->penalty = fitness_penalty(&c->fitness.own);
+    if (id == c->wal_node->self) node->penalty = fitness_penalty(&c->fitness.own);
     if (!peer_is_present(peer)) return;
     node->linked = true;
     node->penalty = fitness_penalty(&c->fitness.peers[peer->index]);
@@ -102,7 +102,7 @@ static bool is_committed(const struct group *group, const struct raft_config *co
 static bool view_group(struct group *group, const struct plan_desired *desired, uint64_t now_ms,
                        struct group_view *ret)
 {
-    uint64_t self = group->replica->self;
+    uint64_t self = group->wal_node->self;
 
     if (group->member == NULL ||
         (!member_leads(group) && leader_of(cluster_of(group), group->index) != self))
@@ -118,7 +118,7 @@ static bool view_group(struct group *group, const struct plan_desired *desired, 
         ret->plan = (struct plan_view){
             .self = self,
             .is_consistent =
-                check_is_consistent(group) && store_mismatched(group->replica->store) == 0,
+                check_is_consistent(group) && store_mismatched(group->wal_node->store) == 0,
             .transferring = transferring,
             .changing = !is_committed(group, &ret->config) || split_is_pending(group) ||
                         group->member->wanted_barrier.term == ret->term};
@@ -174,7 +174,7 @@ static int transfer(struct group *group, uint64_t id, uint64_t now_ms, struct er
 {
     struct cluster *c = cluster_of(group);
 
-    if (LOAD_RELAXED(c->stopping) || replica_disk_fault(c->replica) != DISK_FAULT_NONE)
+    if (LOAD_RELAXED(c->stopping) || wal_node_disk_fault(c->wal_node) != DISK_FAULT_NONE)
         return member_transfer(c->queue, group, id, now_ms, error);
     return member_transfer_planned(c->queue, group, id, now_ms, error);
 }
@@ -207,7 +207,7 @@ static void take_step(struct group *group, const struct group_view *view, struct
         rc == LOOM_E_BUSY || rc == LOOM_E_STATE || rc == LOOM_E_LIMIT || rc == LOOM_E_INVALID;
 
     if (is_refusal) LOG_DEBUG("cluster", "group reconfiguration postponed: %s", error.text);
-    else replica_broken(c->replica, &error);
+    else wal_node_broken(c->wal_node, &error);
 }
 
 /* ---- all groups ------------------------------------------------------------------------------ */
@@ -243,8 +243,8 @@ static struct report report_of(const struct group_view *view, const struct plan_
 /* is_too_wide() returns true if the placement has more groups than there are at this depth. */
 static bool is_too_wide(const struct cluster *c, uint32_t group, uint32_t depth)
 {
-    return group != replica_membership_id(c->replica) &&
-           c->replica->map.n_initial << depth < c->reconciler->ring.n_groups;
+    return group != wal_node_membership_id(c->wal_node) &&
+           c->wal_node->map.n_initial << depth < c->reconciler->ring.n_groups;
 }
 
 bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
@@ -258,8 +258,8 @@ bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
     uint32_t n_moving = 0;
     struct group_view view;
 
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) n_moving += is_moving(&changes[i]);
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) n_moving += is_moving(&changes[i]);
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
         struct membership_change *change = &changes[i];
         struct plan_desired desired = {.resign = stopping || reconciler_drained(c)};
         struct plan plan = {PLAN_DONE, 0};
@@ -268,7 +268,7 @@ bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
         if (rebalance) STORE_RELAXED(change->hold_until_ms, 0);
         if (rebalance) change->unsteady_ms = 0;
         /* A request that came too late must not move the group when this node next leads it. */
-        if (LOAD_RELAXED(change->requested_leader) != 0 && leader_of(c, i) != c->replica->self)
+        if (LOAD_RELAXED(change->requested_leader) != 0 && leader_of(c, i) != c->wal_node->self)
             STORE_RELAXED(change->requested_leader, 0);
         if (fresh && !stopping) read_placement(c, i, &desired);
         n_moving -= is_moving(change);
@@ -281,7 +281,8 @@ bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
             view.plan.steady = unthrottled || now_ms - change->unsteady_ms > STEADY_MS;
             view.plan.may_add = unthrottled || n_moving < MOVING_MAX;
             view.plan.may_transfer = unthrottled || !transferred;
-            if (i != replica_membership_id(c->replica)) view_fits(c, &desired, now_ms, &view.plan);
+            if (i != wal_node_membership_id(c->wal_node))
+                view_fits(c, &desired, now_ms, &view.plan);
             plan = plan_group(&view.plan, &desired);
             take_step(cluster_group_at(c, i), &view, plan, now_ms);
             change->report = report_of(&view, &desired, plan, now_ms);
@@ -308,7 +309,7 @@ uint32_t cluster_transfer_all(struct cluster *c, uint64_t now_ms)
         gossip_send(c, now_ms);
     }
     membership_tick(c, false, now_ms);
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
         enum plan_step step = c->reconciler->changes[i].report.plan.step;
 
         n += step == PLAN_TRANSFER || step == PLAN_WAIT_TRANSFER ||
@@ -328,8 +329,8 @@ static bool is_stale_replica(struct cluster *c, uint32_t i, uint64_t now_ms)
     bool stale;
 
     read_placement(c, i, &desired);
-    if (desired.n == 0 || plan_is_desired(&desired, c->replica->self) ||
-        plan_is_reader(&desired, c->replica->self))
+    if (desired.n == 0 || plan_is_desired(&desired, c->wal_node->self) ||
+        plan_is_reader(&desired, c->wal_node->self))
         return false;
     stall_lock(&group->lock);
     stale = group->member != NULL && group->raft != NULL && !member_installing(group->member) &&
@@ -342,7 +343,7 @@ static bool is_stale_replica(struct cluster *c, uint32_t i, uint64_t now_ms)
 
 void membership_query_stale(struct cluster *c, uint64_t now_ms)
 {
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
         struct membership_change *change = &c->reconciler->changes[i];
         struct peer *peer;
 
@@ -406,5 +407,5 @@ void membership_receive_not_member(struct cluster *c, uint32_t i, struct unpack 
     int rc = member_forget(c->queue, group, &error);
 
     if (rc == 0) LOG_INFO("cluster", "replica deleted: group %u has moved to other nodes", i);
-    else if (rc != LOOM_E_BUSY) replica_broken(c->replica, &error);
+    else if (rc != LOOM_E_BUSY) wal_node_broken(c->wal_node, &error);
 }

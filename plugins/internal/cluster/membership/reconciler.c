@@ -28,7 +28,7 @@ int reconciler_open(struct cluster *c, struct error *error)
     c->members = &s->newest;
     c->applied_members = &s->applied;
     membership_table_read(c);
-    c->record.is_awaited = members_find(c->members, c->replica->self) == NULL;
+    c->record.is_awaited = members_find(c->members, c->wal_node->self) == NULL;
     c->is_unconfirmed = !cluster_is_cache(c) &&
                         (c->record.is_awaited || (c->members->replicas == 1 && c->members->n > 1));
     membership_table_changed(c);
@@ -66,7 +66,7 @@ static void place_groups(struct cluster *c)
 
     pthread_mutex_lock(&c->lock);
     if (s->placed_epoch != c->members->epoch) {
-        bool placed = c->members->n_groups == c->replica->map.n_initial &&
+        bool placed = c->members->n_groups == c->wal_node->map.n_initial &&
                       members_ring(c->members, &s->ring, NULL) == 0;
 
         s->placed_epoch = placed ? c->members->epoch : 0;
@@ -106,7 +106,7 @@ static void receive_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
         report.term = unpack_u64(u);
         report.done = unpack_u8(u) != 0;
         report.n = unpack_u8(u);
-        if (report.n > RECONCILE_MEMBERS_MAX || group >= replica_ids_max(c->replica)) break;
+        if (report.n > RECONCILE_MEMBERS_MAX || group >= wal_node_ids_max(c->wal_node)) break;
         for (uint32_t i = 0; i < report.n; i++) report.ids[i] = unpack_u64(u);
         uint32_t step = unpack_u8(u);
 
@@ -124,11 +124,11 @@ static bool pack_report(const struct cluster *c, struct pack *p)
     const struct membership_change *changes = c->reconciler->changes;
     uint16_t n = 0;
 
-    for (uint32_t i = 0; i < replica_ids_max(c->replica); i++) n += changes[i].report.n > 0;
+    for (uint32_t i = 0; i < wal_node_ids_max(c->wal_node); i++) n += changes[i].report.n > 0;
     pack_u8(p, RECONCILE_REPORT);
     pack_u64(p, c->reconciler->placed_epoch);
     pack_u16(p, n);
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
         const struct report *report = &changes[i].report;
 
         if (report->n == 0) continue;
@@ -177,7 +177,7 @@ static void log_if_removed(struct cluster *c, uint64_t now_ms)
     if (now_ms < c->reconciler->next_removed_ms || !cluster_is_removed(c)) return;
     if (c->reconciler->is_departing) return;
     c->reconciler->next_removed_ms = now_ms + REMOVED_EVERY_MS;
-    LOG_ERROR("cluster", "cannot use data directory %s: %s", c->replica->dir, CLUSTER_REMOVED);
+    LOG_ERROR("cluster", "cannot use data directory %s: %s", c->wal_node->dir, CLUSTER_REMOVED);
 }
 
 /* rejoin_if_removed() undoes a removal that began before this process started. A later removal is
@@ -187,9 +187,9 @@ static void rejoin_if_removed(struct cluster *c)
     struct reconciler *s = c->reconciler;
 
     pthread_mutex_lock(&c->lock);
-    s->was_active |= members_state(c->members, c->replica->self) == MEMBER_ACTIVE &&
-                     report_is_current(c, &s->reports[replica_membership_id(c->replica)]);
-    bool is_wanted = !s->was_active || scale_includes(&c->scale, c->replica->node_id);
+    s->was_active |= members_state(c->members, c->wal_node->self) == MEMBER_ACTIVE &&
+                     report_is_current(c, &s->reports[wal_node_membership_id(c->wal_node)]);
+    bool is_wanted = !s->was_active || scale_includes(&c->scale, c->wal_node->node_id);
     pthread_mutex_unlock(&c->lock);
     if (is_wanted && cluster_is_removed(c))
         rejoin_as_new(c, "this node was removed from the cluster");
@@ -283,7 +283,7 @@ void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, 
     /* A proposal is never forwarded again, because two nodes may each regard the other as the
      * leader. */
     case RECONCILE_PROPOSE:
-        if (leader_of(c, replica_membership_id(c->replica)) == c->replica->self &&
+        if (leader_of(c, wal_node_membership_id(c->wal_node)) == c->wal_node->self &&
             members_command_decode(unpack_rest(u), &command, NULL) == 0)
             membership_table_propose(c, &command, NULL);
         return;
@@ -298,7 +298,7 @@ void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, 
     default: break;
     }
     group = unpack_u16(u);
-    if (u->bad || group >= replica_n_ids(c->replica)) return;
+    if (u->bad || group >= wal_node_n_ids(c->wal_node)) return;
     switch (kind) {
     case RECONCILE_BARRIER: barrier_receive_request(c, peer, group, unpack_u64(u)); break;
     case RECONCILE_BARRIER_REPLY: barrier_receive_reply(c, group, u); break;

@@ -13,7 +13,7 @@ void rejoin_as_new(struct cluster *c, const char *reason)
     if (!c->settings.auto_rejoin || LOAD_RELAXED(c->must_not_restart) || cluster_is_scaled_away(c))
         return;
     cluster_forbid_restart(c);
-    if (set_aside_request(c->replica, &error) != 0) {
+    if (set_aside_request(c->wal_node, &error) != 0) {
         LOG_ERROR("cluster", "cannot rejoin the cluster: %s", error.text);
         return;
     }
@@ -21,5 +21,5 @@ void rejoin_as_new(struct cluster *c, const char *reason)
     if (c->settings.restart != NULL) c->settings.restart();
     error_set(&error, LOOM_E_CONFIG,
               "restart required: %s. Start the node again, and it joins as a new node", reason);
-    replica_broken(c->replica, &error);
+    wal_node_broken(c->wal_node, &error);
 }

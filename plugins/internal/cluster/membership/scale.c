@@ -43,7 +43,7 @@ struct cluster_scale scale_of(struct cluster *c)
 bool scale_has_first_node(struct cluster *c)
 {
     const struct cluster_scale scale = scale_of(c);
-    int64_t own = number_of(&scale, c->replica->node_id);
+    int64_t own = number_of(&scale, c->wal_node->node_id);
 
     for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++)
         if (peer_is_linked(peer) && number_of(&scale, peer->name) == scale.first) return true;
@@ -62,7 +62,7 @@ bool cluster_is_scaled_away(struct cluster *c)
 {
     const struct cluster_scale scale = scale_of(c);
 
-    return scale_excludes(&scale, c->replica->node_id);
+    return scale_excludes(&scale, c->wal_node->node_id);
 }
 
 bool cluster_misses_member(struct cluster *c)
@@ -74,8 +74,8 @@ bool cluster_misses_member(struct cluster *c)
          node++) {
         const struct peer *peer = peer_of_id(c, node->id);
 
-        misses |=
-            node->id != c->replica->self && (!peer_is_linked(peer) || LOAD_RELAXED(peer->stopping));
+        misses |= node->id != c->wal_node->self &&
+                  (!peer_is_linked(peer) || LOAD_RELAXED(peer->stopping));
     }
     pthread_mutex_unlock(&c->lock);
     return misses;
@@ -90,7 +90,7 @@ bool cluster_awaits_voters(struct cluster *c)
     bool may_grow = c->members->replicas >= TOLERANT_VOTERS &&
                     members_n_voting(c->members, 0) >= TOLERANT_VOTERS;
 
-    for (uint32_t i = 0; may_grow && i < replica_n_ids(c->replica); i++) {
+    for (uint32_t i = 0; may_grow && i < wal_node_n_ids(c->wal_node); i++) {
         const struct report *report = &c->reconciler->reports[i];
 
         /* From PLAN_WAIT_NODE on, a step waits for something that may never happen. */

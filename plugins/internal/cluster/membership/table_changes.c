@@ -29,7 +29,7 @@
 
 static struct group *membership_group(const struct cluster *c)
 {
-    return cluster_group_at(c, replica_membership_id(c->replica));
+    return cluster_group_at(c, wal_node_membership_id(c->wal_node));
 }
 
 /* ---- the file -------------------------------------------------------------------------------- */
@@ -38,7 +38,7 @@ void membership_table_read(struct cluster *c)
 {
     char *at = mem_alloc(MEM_LOG, TABLE_FILE_BYTES);
     ssize_t bytes =
-        disk_read_file(c->replica->disk, c->replica->dir, TABLE_FILE, at, TABLE_FILE_BYTES);
+        disk_read_file(c->wal_node->disk, c->wal_node->dir, TABLE_FILE, at, TABLE_FILE_BYTES);
     struct error error;
     uint32_t crc;
 
@@ -49,7 +49,7 @@ void membership_table_read(struct cluster *c)
             LOG_WARN("cluster",
                      "corrupt membership file %s/" TABLE_FILE
                      ": the members will be fetched from peers",
-                     c->replica->dir);
+                     c->wal_node->dir);
         c->reconciler->saved_epoch = c->members->epoch;
         c->record.secured_id = settings_record_id(&c->members->record);
     }
@@ -77,11 +77,11 @@ static void notify_members_changed(const struct cluster *c)
 
 static int write_table_file(const struct cluster *c, const char *at, size_t bytes)
 {
-    const struct replica *r = c->replica;
+    const struct wal_node *w = c->wal_node;
 
     if (c->settings.replace_file == NULL)
-        return disk_replace(r->disk, r->dir, TABLE_FILE, at, bytes, NULL);
-    return c->settings.replace_file(r->dir, TABLE_FILE, at, bytes, SAVE_WAIT_MS);
+        return disk_replace(w->disk, w->dir, TABLE_FILE, at, bytes, NULL);
+    return c->settings.replace_file(w->dir, TABLE_FILE, at, bytes, SAVE_WAIT_MS);
 }
 
 /* A restarted node trusts the file, so a table that may be old is not saved. */
@@ -95,7 +95,7 @@ void membership_table_save(struct cluster *c, uint64_t now_ms)
     int rc;
 
     if (epoch == s->saved_epoch || now_ms < s->next_save_ms || LOAD_RELAXED(c->record.is_awaited) ||
-        LOAD_RELAXED(c->replica->disk_stalled))
+        LOAD_RELAXED(c->wal_node->disk_stalled))
         return;
     if (bootstrap_state(c) == BOOTSTRAP_FORMED) s->next_save_ms = now_ms + SAVE_EVERY_MS;
     at = mem_alloc(MEM_LOG, TABLE_FILE_BYTES);
@@ -115,7 +115,7 @@ void membership_table_save(struct cluster *c, uint64_t now_ms)
     else s->next_save_ms = now_ms + SAVE_EVERY_MS;
     if (rc == 0) STORE_RELEASE(c->record.secured_id, record_id);
     if (rc != 0 && rc != -EBUSY)
-        LOG_WARN("cluster", "cannot write membership file %s/%s: %s", c->replica->dir, TABLE_FILE,
+        LOG_WARN("cluster", "cannot write membership file %s/%s: %s", c->wal_node->dir, TABLE_FILE,
                  strerror(-rc));
     mem_free(MEM_LOG, at);
 }
@@ -147,7 +147,7 @@ void membership_table_spread(struct cluster *c, uint64_t now_ms)
     pthread_mutex_unlock(&c->lock);
     if (id == s->spread_id || LOAD_RELAXED(c->record.is_awaited)) return;
     s->spread_id = id;
-    bool leads = leader_of(c, replica_membership_id(c->replica)) == c->replica->self;
+    bool leads = leader_of(c, wal_node_membership_id(c->wal_node)) == c->wal_node->self;
 
     for (struct peer *peer = c->peers; leads && peer < c->peers + cluster_n_peers(c); peer++) {
         if (!peer_is_linked(peer) || !peer_is_ours(c, peer) || peer->members_epoch >= epoch)
@@ -168,16 +168,16 @@ struct members_command membership_table_command(const struct cluster *c, enum me
     const char *host = peer != NULL ? peer->host : s->host;
     uint16_t client_port = peer != NULL ? peer->client_port : s->client_port;
     struct members_command command = {.kind = kind,
-                                      .id = peer != NULL ? peer->id : c->replica->self,
+                                      .id = peer != NULL ? peer->id : c->wal_node->self,
                                       .n_groups = c->identity_file->n_groups,
                                       .replicas = c->identity_file->replicas,
                                       .at_ms = clock_unix_ms(),
                                       .labels = targets_labels(c, peer, NULL)};
 
     memcpy(command.cluster, c->identity_file->id, 16);
-    memcpy(command.uuid, peer != NULL ? peer->uuid : c->replica->uuid, 16);
+    memcpy(command.uuid, peer != NULL ? peer->uuid : c->wal_node->uuid, 16);
     snprintf(command.name, sizeof command.name, "%s",
-             peer != NULL ? peer->name : c->replica->node_id);
+             peer != NULL ? peer->name : c->wal_node->node_id);
     peer_address(host, peer != NULL ? peer->peer_port : s->peer_port, command.peer,
                  sizeof command.peer);
     if (client_port != 0) peer_address(host, client_port, command.client, sizeof command.client);
@@ -214,7 +214,7 @@ static bool may_propose(struct cluster *c, const struct members_command *command
 
     if (m->epoch == 0 || command->kind == MEMBERS_DETACH) return false;
     if (command->kind != MEMBERS_REPLACE) return true;
-    return command->old != c->replica->self &&
+    return command->old != c->wal_node->self &&
            (!peer_is_linked(old) || members_state(m, command->old) == MEMBER_LEAVING);
 }
 
@@ -222,12 +222,12 @@ int membership_table_propose(struct cluster *c, const struct members_command *co
                              struct error *error)
 {
     char at[1 + MEMBERS_COMMAND_BYTES] = {RECONCILE_PROPOSE};
-    uint64_t leader = leader_of(c, replica_membership_id(c->replica));
+    uint64_t leader = leader_of(c, wal_node_membership_id(c->wal_node));
     int n = members_command_encode(command, at + 1, error);
     bool sent;
 
     if (n < 0) return n;
-    if (leader == c->replica->self) {
+    if (leader == c->wal_node->self) {
         pthread_mutex_lock(&c->lock);
         bool may = may_propose(c, command);
         pthread_mutex_unlock(&c->lock);
@@ -244,7 +244,7 @@ int membership_table_propose(struct cluster *c, const struct members_command *co
 
 bool membership_table_leave(struct cluster *c, uint64_t now_ms)
 {
-    const struct members_command command = {.kind = MEMBERS_LEAVE, .id = c->replica->self};
+    const struct members_command command = {.kind = MEMBERS_LEAVE, .id = c->wal_node->self};
 
     if (bootstrap_state(c) != BOOTSTRAP_FORMED || !cluster_is_scaled_away(c)) return false;
     pthread_mutex_lock(&c->lock);
@@ -314,7 +314,7 @@ static bool should_replace(struct cluster *c, const struct members_node *node, u
  * report from every leader, based on the membership table in which the node is LEAVING. */
 static bool is_drained(const struct cluster *c, uint64_t id)
 {
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
         const struct report *report = &c->reconciler->reports[i];
 
         if (!cluster_has_group(c, i)) continue;
@@ -355,10 +355,10 @@ static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command 
                                     .record = cluster_proposed_record(c, &m->record, now_ms)};
     if (ret->record.len > 0 || find_due_labels(c, ret)) return true;
     /* A forced new cluster may have an older table than its groups. */
-    if (replica_n_groups(c->replica) > members_wished_groups(m)) {
+    if (wal_node_n_groups(c->wal_node) > members_wished_groups(m)) {
         *ret = (struct members_command){.kind = MEMBERS_SET,
                                         .setting = MEMBERS_WISHED_GROUPS,
-                                        .value = replica_n_groups(c->replica)};
+                                        .value = wal_node_n_groups(c->wal_node)};
         return true;
     }
     for (const struct members_node *node = m->all; node < m->all + m->n; node++) {

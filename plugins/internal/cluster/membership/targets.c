@@ -44,7 +44,7 @@ struct node_labels targets_labels(const struct cluster *c, const struct peer *pe
                                   const struct node_labels *listed)
 {
     struct node_labels labels = peer != NULL ? peer->labels : c->settings.labels;
-    const char *name = peer != NULL ? peer->name : c->replica->node_id;
+    const char *name = peer != NULL ? peer->name : c->wal_node->node_id;
 
     for (size_t i = 0; i < c->n_discovered; i++) {
         if (strcmp(c->discovered[i].name, name) != 0) continue;
@@ -90,8 +90,8 @@ static bool lists_node(const struct cluster_target *target, const char *name, co
 
 static bool lists_this_node(const struct cluster *c, const struct cluster_target *target)
 {
-    return target->answered_id == c->replica->self ||
-           lists_node(target, c->replica->node_id, c->settings.host, c->settings.peer_port);
+    return target->answered_id == c->wal_node->self ||
+           lists_node(target, c->wal_node->node_id, c->settings.host, c->settings.peer_port);
 }
 
 uint32_t targets_n_discovered(struct cluster *c)
@@ -101,7 +101,7 @@ uint32_t targets_n_discovered(struct cluster *c)
 
     pthread_mutex_lock(&c->lock);
     for (size_t i = 0; i < c->n_discovered; i++) {
-        uint32_t n = strcmp(c->discovered[i].name, c->replica->node_id) != 0 ? nodes_of(c, i) : 0;
+        uint32_t n = strcmp(c->discovered[i].name, c->wal_node->node_id) != 0 ? nodes_of(c, i) : 0;
 
         /* If a name has several addresses, this node is assumed to be among them. */
         has_self |= n > 1 || (n == 1 && lists_this_node(c, &c->discovered[i]));
@@ -130,7 +130,7 @@ static void add_target(struct targets *t, const char *name, const char *host, ui
 {
     const struct cluster *c = t->c;
     struct cluster_target *at = t->all;
-    bool is_self = strcmp(name, c->replica->node_id) == 0 ||
+    bool is_self = strcmp(name, c->wal_node->node_id) == 0 ||
                    (port == c->settings.peer_port && strcmp(host, c->settings.host) == 0);
 
     if (host[0] == '\0' || port == 0 || is_self) return;
@@ -153,7 +153,7 @@ static void add_members(struct targets *t)
     uint16_t port;
 
     for (uint32_t i = 0; i < m->n; i++)
-        if (m->all[i].id != t->c->replica->self &&
+        if (m->all[i].id != t->c->wal_node->self &&
             peer_address_split(m->all[i].peer, host, sizeof host, &port))
             add_target(t, m->all[i].name, host, port, true);
 }
@@ -206,7 +206,7 @@ size_t cluster_targets(struct cluster *c, struct cluster_target *ret, size_t cap
         const struct members_node *node = members_named(c->members, t.all[i].name);
 
         t.all[i].linked = is_connected(c, &t.all[i]);
-        t.all[i].dials = node != NULL && node->id < c->replica->self;
+        t.all[i].dials = node != NULL && node->id < c->wal_node->self;
     }
     pthread_mutex_unlock(&c->lock);
     return t.n;
@@ -238,7 +238,7 @@ bool targets_include(struct cluster *c, uint64_t id, const char *name, const cha
 
         if (matches && (peer_is_linked(peer) || !targets_is_running(c, target))) return true;
     }
-    return id == c->replica->self;
+    return id == c->wal_node->self;
 }
 
 static bool is_target_alive(const struct cluster *c, const struct cluster_target *target,

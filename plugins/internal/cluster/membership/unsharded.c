@@ -17,10 +17,10 @@ static bool has_keys_in(const struct store *store, uint8_t db)
 int unsharded_check(const struct cluster *c, const char *peer_name, uint32_t dbs,
                     struct error *error)
 {
-    const struct store *store = c->replica->store;
+    const struct store *store = c->wal_node->store;
     uint32_t own = store_unsharded(store);
 
-    for (uint8_t db = 0; db < STORE_DBS && replica_n_groups(c->replica) > 1; db++)
+    for (uint8_t db = 0; db < STORE_DBS && wal_node_n_groups(c->wal_node) > 1; db++)
         if (((own ^ dbs) >> db & 1) && has_keys_in(store, db))
             return error_set(
                 error, LOOM_E_INVALID,
@@ -32,7 +32,7 @@ int unsharded_check(const struct cluster *c, const char *peer_name, uint32_t dbs
 
 void unsharded_update(struct cluster *c)
 {
-    struct store *store = c->replica->store;
+    struct store *store = c->wal_node->store;
     const struct peer *different = NULL;
     uint32_t dbs = 0, before = store_mismatched(store);
 
@@ -55,8 +55,8 @@ void unsharded_update(struct cluster *c)
             "database sharding mismatch: peer '%s' has another value of [database.%d] sharded. "
             "Until all nodes agree, %s",
             different->name, __builtin_ctz(different->mismatched_dbs & ~before),
-            replica_n_groups(c->replica) > 1 ? "that database is unavailable"
-                                             : "the group cannot be split");
+            wal_node_n_groups(c->wal_node) > 1 ? "that database is unavailable"
+                                               : "the group cannot be split");
     else if (dbs == 0)
         LOG_INFO("cluster", "database sharding mismatch resolved: all nodes agree again");
 }

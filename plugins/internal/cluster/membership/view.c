@@ -10,14 +10,14 @@
 bool reconciler_drained(const struct cluster *c)
 {
     return LOAD_RELAXED(c->reconciler->drained) || LOAD_RELAXED(c->record.has_failed) ||
-           replica_disk_fault(c->replica) != DISK_FAULT_NONE;
+           wal_node_disk_fault(c->wal_node) != DISK_FAULT_NONE;
 }
 
 uint32_t reconciler_placement(const struct cluster *c, uint32_t group, const uint64_t **ret)
 {
     const struct ring *ring = &c->reconciler->ring;
-    bool is_data = group != replica_membership_id(c->replica);
-    uint32_t row = is_data ? group_map_ordinal(&c->replica->map, group) : ring->n_groups;
+    bool is_data = group != wal_node_membership_id(c->wal_node);
+    uint32_t row = is_data ? group_map_ordinal(&c->wal_node->map, group) : ring->n_groups;
 
     *ret = ring->members[row];
     /* A node may learn of a new group before it receives the table that asked for it. */
@@ -44,7 +44,7 @@ bool cluster_is_led(struct cluster *c, uint32_t i)
     uint64_t id = leader_of(c, i);
     bool leads;
 
-    if (id != c->replica->self) return peer_reachable(peer_of_id(c, id));
+    if (id != c->wal_node->self) return peer_reachable(peer_of_id(c, id));
     /* The record may be stale: this node may have stepped down without a successor. */
     stall_lock(&group->lock);
     leads = group->raft != NULL && raft_state(group->raft) == RAFT_LEADER;
@@ -66,8 +66,8 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
 
     memset(ret, 0, sizeof *ret);
     ret->formed = bootstrap_state(c) == BOOTSTRAP_FORMED;
-    ret->membership_id = replica_membership_id(c->replica);
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+    ret->membership_id = wal_node_membership_id(c->wal_node);
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
         if (!cluster_has_group(c, i)) continue;
         ret->n_groups += i != ret->membership_id;
         if (!ret->formed) continue;
@@ -104,15 +104,15 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
     pthread_mutex_lock(&c->lock);
     ret->groups_wished = members_wished_groups(c->members);
     pthread_mutex_unlock(&c->lock);
-    if (ret->groups_wished < replica_n_groups(c->replica))
-        ret->groups_wished = replica_n_groups(c->replica);
+    if (ret->groups_wished < wal_node_n_groups(c->wal_node))
+        ret->groups_wished = wal_node_n_groups(c->wal_node);
     ret->n_nodes = 1 + cluster_n_peers(c);
     ret->elections = LOAD_RELAXED(c->n_elections);
     ret->forwards = LOAD_RELAXED(c->n_forwards);
     ret->transfers = LOAD_RELAXED(c->n_transfers);
     ret->reads_index = LOAD_RELAXED(c->n_reads_index);
-    for (uint32_t i = 0; i < __atomic_load_n(&c->replica->n_queues, __ATOMIC_ACQUIRE); i++)
-        ret->reads_lease += LOAD_RELAXED(c->replica->queues[i]->n_reads_lease);
+    for (uint32_t i = 0; i < __atomic_load_n(&c->wal_node->n_queues, __ATOMIC_ACQUIRE); i++)
+        ret->reads_lease += LOAD_RELAXED(c->wal_node->queues[i]->n_reads_lease);
     ret->uncertain = LOAD_RELAXED(c->n_uncertain);
     ret->replies_repeated = LOAD_RELAXED(c->n_replies_repeated);
     if (c->view_ops != NULL) c->view_ops->view(c, ret);
@@ -139,7 +139,7 @@ static void describe_reported(struct cluster *c, uint32_t index, struct cluster_
 
     pthread_mutex_lock(&c->lock);
     bool left =
-        report->n > 0 && report->term >= ret->term && !report_has_member(report, c->replica->self);
+        report->n > 0 && report->term >= ret->term && !report_has_member(report, c->wal_node->self);
     struct plan plan = report_is_current(c, report) ? report->plan : (struct plan){PLAN_DONE, 0};
 
     ret->plan = plan_text(plan.step);
@@ -165,7 +165,7 @@ static void describe_slots(const struct group_map *map, uint32_t depth, struct c
 
 bool cluster_group(struct cluster *c, uint32_t index, struct cluster_group *ret)
 {
-    struct group_map *map = &c->replica->map;
+    struct group_map *map = &c->wal_node->map;
     struct group *group;
 
     memset(ret, 0, sizeof *ret);
@@ -173,7 +173,7 @@ bool cluster_group(struct cluster *c, uint32_t index, struct cluster_group *ret)
     group = cluster_group_at(c, index);
     ret->group = index;
     ret->leader = leader_of(c, index);
-    if (index != replica_membership_id(c->replica))
+    if (index != wal_node_membership_id(c->wal_node))
         describe_slots(map, (uint32_t)group_map_routed_depth(map, index), ret);
     stall_lock(&group->lock);
     if (group->member != NULL && group->raft != NULL) {
@@ -192,9 +192,9 @@ bool cluster_group(struct cluster *c, uint32_t index, struct cluster_group *ret)
     return true;
 }
 
-uint32_t cluster_data_groups(struct cluster *c, struct cluster_group ret[REPLICA_GROUPS_MAX])
+uint32_t cluster_data_groups(struct cluster *c, struct cluster_group ret[WAL_NODE_GROUPS_MAX])
 {
-    struct group_map *map = &c->replica->map;
+    struct group_map *map = &c->wal_node->map;
     struct group_route routes[STORE_PARTITIONS_MAX];
     uint32_t n = 0;
 
@@ -210,7 +210,7 @@ uint32_t cluster_data_groups(struct cluster *c, struct cluster_group ret[REPLICA
 
 bool cluster_nth_group(struct cluster *c, uint32_t position, struct cluster_group *ret)
 {
-    struct group_map *map = &c->replica->map;
+    struct group_map *map = &c->wal_node->map;
     struct group_route routes[STORE_PARTITIONS_MAX];
 
     group_map_copy_routes(map, routes);
@@ -228,7 +228,7 @@ void cluster_progress(struct cluster *c, struct cluster_progress *ret)
     memset(ret, 0, sizeof *ret);
     if (cluster_is_cache(c)) return;
     pthread_mutex_lock(&c->lock);
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
         const struct report *report = &c->reconciler->reports[i];
         const uint64_t *ids;
 
@@ -294,17 +294,17 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
     if (capacity == 0) return 0;
     memset(ret, 0, capacity * sizeof *ret);
     pthread_mutex_lock(&c->lock);
-    describe_node(c->replica->self, c->replica->uuid, c->replica->node_id, c->settings.host,
+    describe_node(c->wal_node->self, c->wal_node->uuid, c->wal_node->node_id, c->settings.host,
                   &ret[n++]);
     ret[0].client_port = c->settings.client_port;
     ret[0].sentinel_port = c->settings.sentinel_port;
     ret[0].peer_port = c->settings.peer_port;
     ret[0].self = ret[0].linked = true;
-    ret[0].disk_fault = replica_disk_fault(c->replica);
+    ret[0].disk_fault = wal_node_disk_fault(c->wal_node);
     ret[0].wants_reader = c->settings.labels.is_reader;
     ret[0].memory_limit = LOAD_RELAXED(c->memory_limit);
     for (uint32_t i = 0; i < c->members->n && n < capacity; i++)
-        if (c->members->all[i].id != c->replica->self)
+        if (c->members->all[i].id != c->wal_node->self)
             describe_member(&c->members->all[i], &ret[n++]);
     /* Sort by name, because the order of joining is arbitrary. */
     array_sort(ret + 1, n - 1, sizeof *ret, by_name);
@@ -336,11 +336,11 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
         ret[i].is_breaker_open = !ret[i].self && !peer_reachable(peer_of_id(c, ret[i].id));
         ret[i].joining = state == MEMBER_JOINING || state == MEMBER_UNKNOWN;
         ret[i].leaving = state == MEMBER_LEAVING || state == MEMBER_REMOVED;
-        for (uint32_t g = 0; g < replica_n_ids(c->replica); g++)
+        for (uint32_t g = 0; g < wal_node_n_ids(c->wal_node); g++)
             ret[i].n_member += report_has_member(&c->reconciler->reports[g], ret[i].id);
     }
     pthread_mutex_unlock(&c->lock);
-    for (uint32_t g = 0; g < replica_n_ids(c->replica); g++)
+    for (uint32_t g = 0; g < wal_node_n_ids(c->wal_node); g++)
         measure_lag(cluster_group_at(c, g), ret + 1, n - 1);
     if (c->view_ops != NULL) c->view_ops->nodes(c, ret, n);
     return n;

@@ -25,21 +25,21 @@
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
-int cluster_open(struct replica *replica, const struct cluster_settings *settings,
+int cluster_open(struct wal_node *wal_node, const struct cluster_settings *settings,
                  struct cluster **ret, struct error *error)
 {
     struct cluster *c = mem_zalloc(MEM_OTHER, sizeof *c);
     int rc = 0;
 
     if (c == NULL) return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
-    c->replica = replica;
+    c->wal_node = wal_node;
     pthread_mutex_init(&c->lock, NULL);
-    replica->cluster = c;
-    replica->sequencer = &sequencer_replicated;
+    wal_node->cluster = c;
+    wal_node->sequencer = &sequencer_replicated;
     while (c->forward_session_id == 0)
         random_entropy(&c->forward_session_id, sizeof c->forward_session_id);
     /* The active epochs are read from the data directory later. */
-    replica->epochs = (struct epochs){{0}};
+    wal_node->epochs = (struct epochs){{0}};
     peers_open_all(c);
     c->settings = *settings;
     c->settings.host = c->host = mem_strdup(MEM_OTHER, settings->host);
@@ -51,7 +51,7 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     cluster_take_secrets(c);
     if (c->host == NULL)
         rc = error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
-    if (rc == 0 && !cluster_is_cache(c)) rc = replica_attach_logs(replica, error);
+    if (rc == 0 && !cluster_is_cache(c)) rc = wal_node_attach_logs(wal_node, error);
     if (rc == 0) rc = rounds_open(c, error);
     if (rc == 0) rc = reconciler_open(c, error);
     if (rc == 0) rc = level_reports_open(c, error);
@@ -72,7 +72,7 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
 void cluster_close(struct cluster *c)
 {
     if (c == NULL) return;
-    for (uint32_t i = 0; i < replica_ids_max(c->replica) && c->replica->groups != NULL; i++) {
+    for (uint32_t i = 0; i < wal_node_ids_max(c->wal_node) && c->wal_node->groups != NULL; i++) {
         forward_drop(cluster_group_at(c, i));
         member_close(cluster_group_at(c, i));
         raft_close(cluster_group_at(c, i)->raft);
@@ -90,8 +90,8 @@ void cluster_close(struct cluster *c)
     message_in_free(&c->in);
     pthread_mutex_destroy(&c->lock);
     mem_free(MEM_OTHER, c->host);
-    c->replica->cluster = NULL;
-    c->replica->sequencer = &sequencer_standalone;
+    c->wal_node->cluster = NULL;
+    c->wal_node->sequencer = &sequencer_standalone;
     mem_free(MEM_OTHER, c);
 }
 
@@ -114,7 +114,7 @@ static uint64_t poll_groups(struct cluster *c, uint64_t now_ms)
     uint64_t next_ms = now_ms + c->settings.heartbeat_ms;
 
     next_ms = earlier_ms(next_ms, slow_command_poll_reads(c, now_ms));
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
         struct group *group = cluster_group_at(c, i);
         struct member *m = group->member;
 
@@ -167,7 +167,7 @@ static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
  * proportion to the groups, and an idle node wakes for every heartbeat that it receives. */
 static bool may_rest(struct cluster *c, uint64_t now_ms)
 {
-    uint64_t position = wal_position(c->replica->log);
+    uint64_t position = wal_position(c->wal_node->log);
 
     if (position != c->rest.wal_position || !cluster_is_formed(c)) cluster_disturb(c);
     c->rest.wal_position = position;
@@ -205,8 +205,8 @@ uint64_t cluster_run_once(struct cluster *c, uint64_t now_ms)
     if (c->pending_replies != NULL) next_ms = now_ms + 1;
     /* Entries received from leaders must become durable even if this node has no requests of its
      * own. */
-    if (wal_position(c->replica->log) != wal_durable_position(c->replica->log))
-        wal_write_soon(c->replica->log);
+    if (wal_position(c->wal_node->log) != wal_durable_position(c->wal_node->log))
+        wal_write_soon(c->wal_node->log);
     return next_ms > now_ms ? next_ms : now_ms + 1;
 }
 
@@ -216,8 +216,8 @@ bool cluster_holds_group_lock(const struct cluster *c)
     static _Thread_local pid_t self;
 
     if (self == 0) self = gettid();
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++)
-        if (LOAD_RELAXED(c->replica->groups[i].lock.__data.__owner) == self) return true;
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++)
+        if (LOAD_RELAXED(c->wal_node->groups[i].lock.__data.__owner) == self) return true;
 #endif
     return false;
 }
@@ -279,20 +279,20 @@ void cluster_relay(struct cluster *c, const struct partition *p, enum broadcast_
         const struct peer *peer = &c->peers[i];
         uint64_t id = LOAD_RELAXED(peer->id);
 
-        if (peer_is_present(peer) && !is_member(group_of_partition(c->replica, p->index), id))
+        if (peer_is_present(peer) && !is_member(group_of_partition(c->wal_node, p->index), id))
             cluster_send(c, id, topic, parts, n_parts);
     }
 }
 
 bool cluster_is_formed(const struct cluster *c) { return bootstrap_state(c) == BOOTSTRAP_FORMED; }
 
-uint64_t cluster_self(const struct cluster *c) { return c->replica->self; }
+uint64_t cluster_self(const struct cluster *c) { return c->wal_node->self; }
 
 uint64_t cluster_leader(struct cluster *c, uint32_t group) { return leader_of(c, group); }
 
 bool cluster_leads(struct cluster *c, const struct partition *p)
 {
-    return leader_of(c, group_of_partition(c->replica, p->index)->index) == c->replica->self;
+    return leader_of(c, group_of_partition(c->wal_node, p->index)->index) == c->wal_node->self;
 }
 
 uint64_t cluster_leaders_version(const struct cluster *c)
@@ -337,7 +337,7 @@ void cluster_link_up(struct cluster *c, uint32_t i, uint64_t now_ms)
     if (peer->link != PEER_DOWN) cluster_link_down(c, i, now_ms);
     link_out_open(peer->out);
     peer->connected_ms = now_ms;
-    __atomic_fetch_add(&peer->epoch, 1, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&peer->connection_id, 1, __ATOMIC_RELAXED);
     peer_set_link(peer, PEER_AUTHENTICATING);
     if (c->has_secret) {
         hello_prove(c, peer);
@@ -374,17 +374,17 @@ void cluster_link_down(struct cluster *c, uint32_t i, uint64_t now_ms)
  * them. Messages without entries are shorter and are always processed. */
 static bool wal_is_backed_up(struct cluster *c)
 {
-    const struct wal *log = c->replica->log;
+    const struct wal *log = c->wal_node->log;
     uint64_t position = wal_position(log);
 
     if (wal_is_behind(log)) return true;
     if (wal_accepts(log)) {
         c->full_at = 0;
-        return LOAD_RELAXED(c->replica->disk_stalled) &&
+        return LOAD_RELAXED(c->wal_node->disk_stalled) &&
                position - wal_durable_position(log) > WAL_BUFFERED_MAX_BYTES;
     }
     if (c->full_at == 0) c->full_at = position;
-    return position - c->full_at > c->replica->settings.segment_bytes / 4 ||
+    return position - c->full_at > c->wal_node->settings.segment_bytes / 4 ||
            position - wal_durable_position(log) > WAL_BUFFERED_MAX_BYTES;
 }
 
@@ -393,17 +393,17 @@ static int on_raft_frame(struct cluster *c, struct peer *peer, uint16_t channel,
 {
     uint32_t group = (uint32_t)channel - LINK_CHANNEL_GROUP;
 
-    if (channel < LINK_CHANNEL_GROUP || group >= replica_ids_max(c->replica))
+    if (channel < LINK_CHANNEL_GROUP || group >= wal_node_ids_max(c->wal_node))
         return error_set(
             error, LOOM_E_INVALID,
             "invalid Raft message: group %u does not exist (the highest possible id is %u)", group,
-            replica_ids_max(c->replica) - 1);
+            wal_node_ids_max(c->wal_node) - 1);
     if (cluster_group_at(c, group)->member == NULL) return 0; /* The group has not started yet. */
     if (!member_admits_messages(cluster_group_at(c, group))) return 0;
     if (wal_is_backed_up(c) && payload.len > MESSAGE_HEAD_MAX) return 0;
     /* The leader also resends the entries that must wait for a snapshot on this node. */
-    if (payload.len > MESSAGE_HEAD_MAX && group != replica_membership_id(c->replica) &&
-        wal_position(c->replica->log) > LOAD_RELAXED(c->replica->limits.entries_until))
+    if (payload.len > MESSAGE_HEAD_MAX && group != wal_node_membership_id(c->wal_node) &&
+        wal_position(c->wal_node->log) > LOAD_RELAXED(c->wal_node->limits.entries_until))
         return 0;
     return member_receive(c->queue, cluster_group_at(c, group), peer, payload, now_ms, error);
 }

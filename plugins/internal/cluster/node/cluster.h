@@ -1,4 +1,4 @@
-/* This header is the interface through which modules use the clustered mode of the replica.
+/* This header is the interface through which modules use the clustered mode of the WAL node.
  *
  *   cluster bus (bus/bus.h)  <->  cluster: peers, frames  <->  groups, under their locks
  *
@@ -20,7 +20,7 @@
 #include "core/command/broadcast.h"
 #include "plugins/internal/cluster/placement/members.h"
 #include "plugins/internal/cluster/transport/link.h"
-#include "plugins/internal/wal/replica.h"
+#include "plugins/internal/wal/wal_node.h"
 
 #define CLUSTER_NAME_BYTES 128u       /* Size of a node name, including the NUL. */
 #define CLUSTER_HOST_BYTES 254u       /* Size of the longest name in DNS, including the NUL. */
@@ -85,11 +85,11 @@ struct cluster_settings {
 uint32_t cluster_replicas(const struct cluster *cluster);
 /* cluster_set_exec_by_group() changes that setting. Any thread may call it. */
 void cluster_set_exec_by_group(struct cluster *cluster, bool is_on);
-/* cluster_open() switches the replica to clustered mode. Call it during startup, after
- * replica_open() and before replica_recover(). */
-int cluster_open(struct replica *replica, const struct cluster_settings *settings,
+/* cluster_open() switches the WAL node to clustered mode. Call it during startup, after
+ * wal_node_open() and before wal_node_recover(). */
+int cluster_open(struct wal_node *wal_node, const struct cluster_settings *settings,
                  struct cluster **ret, struct error *error);
-/* cluster_close() frees the cluster. Call it before replica_close(). */
+/* cluster_close() frees the cluster. Call it before wal_node_close(). */
 void cluster_close(struct cluster *cluster);
 /* cluster_start() makes the node begin to take part in the cluster. Call it once recovery is
  * complete and the cluster's submit queue is open. */
@@ -313,7 +313,8 @@ uint64_t cluster_leader(struct cluster *cluster, uint32_t group);
 /* cluster_group() returns false if no group has this id. cluster_data_groups() describes all data
  * groups in the order of their slots, and returns their number. */
 bool cluster_group(struct cluster *cluster, uint32_t group, struct cluster_group *ret);
-uint32_t cluster_data_groups(struct cluster *cluster, struct cluster_group ret[REPLICA_GROUPS_MAX]);
+uint32_t cluster_data_groups(struct cluster *cluster,
+                             struct cluster_group ret[WAL_NODE_GROUPS_MAX]);
 /* cluster_nth_group() describes the data group at a position in that order. It returns false if
  * there are fewer groups. A loop over the positions misses no slot, even during a split. */
 bool cluster_nth_group(struct cluster *cluster, uint32_t position, struct cluster_group *ret);
@@ -415,7 +416,7 @@ int cluster_recover_unsafe(struct cluster *cluster, bool partial, struct error *
 struct lost_groups {
     char node[CLUSTER_NAME_BYTES];
     uint32_t n;
-    uint16_t ids[REPLICA_GROUPS_MAX];
+    uint16_t ids[WAL_NODE_GROUPS_MAX];
 };
 int cluster_restart_lost(struct cluster *cluster, struct lost_groups *ret, struct error *error);
 /* cluster_check_recover() and cluster_check_restart_lost() make the checks of these two functions

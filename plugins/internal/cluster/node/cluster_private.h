@@ -14,7 +14,7 @@
 #include "plugins/internal/cluster/transport/peer.h"
 #include "plugins/internal/cluster/transport/protocol.h"
 
-#define CLUSTER_GROUPS_MAX REPLICA_IDS_MAX
+#define CLUSTER_GROUPS_MAX WAL_NODE_IDS_MAX
 #define SECRET_BYTES 513u /* The size of the longest cluster.secret, with its NUL. */
 
 /* In BOOTSTRAP_NONE the node belongs to no cluster. In BOOTSTRAP_ACCEPTED it has voted for a
@@ -62,7 +62,7 @@ struct record_state {
 };
 
 struct cluster {
-    struct replica *replica;
+    struct wal_node *wal_node;
     /* These two members are NULL except in cache mode, where no group has a member or a Raft. */
     struct cache_mode *cache;
     const struct cluster_view_ops *view_ops;
@@ -195,19 +195,19 @@ struct cluster {
 
 static inline struct group *cluster_group_at(const struct cluster *c, uint32_t i)
 {
-    return &c->replica->groups[i];
+    return &c->wal_node->groups[i];
 }
 /* cluster_has_group() returns true if a group with this id is known to exist. While groups are
- * being split, some ids below replica_n_ids() are not in use yet. */
+ * being split, some ids below wal_node_n_ids() are not in use yet. */
 static inline bool cluster_has_group(const struct cluster *c, uint32_t i)
 {
-    return i == replica_membership_id(c->replica) ||
-           (i < replica_n_ids(c->replica) && group_map_routed_depth(&c->replica->map, i) >= 0);
+    return i == wal_node_membership_id(c->wal_node) ||
+           (i < wal_node_n_ids(c->wal_node) && group_map_routed_depth(&c->wal_node->map, i) >= 0);
 }
 /* cluster_may_have_data_group() validates an id from a peer, which may know of a later split. */
 static inline bool cluster_may_have_data_group(const struct cluster *c, uint32_t i)
 {
-    return i != replica_membership_id(c->replica) && i < replica_ids_max(c->replica);
+    return i != wal_node_membership_id(c->wal_node) && i < wal_node_ids_max(c->wal_node);
 }
 static inline bool cluster_is_cache(const struct cluster *c)
 {
@@ -262,7 +262,7 @@ static inline void cluster_wake(struct cluster *c)
 /* cluster_may_join_group() returns false while this node must stay out of a Raft group. */
 static inline bool cluster_may_join_group(const struct cluster *c, uint32_t i)
 {
-    return !LOAD_ACQUIRE(c->record.is_awaited) || i == replica_membership_id(c->replica);
+    return !LOAD_ACQUIRE(c->record.is_awaited) || i == wal_node_membership_id(c->wal_node);
 }
 /* cluster_proposed_record() returns the record that should replace `present`, or an empty slice.
  * The caller holds c->lock. */

@@ -29,7 +29,7 @@ struct past {
 };
 
 struct history {
-    struct replica *r;
+    struct wal_node *wal_node;
     uint64_t batch_position; /* WAL position at which the current atomic batch begins. */
     uint64_t single_until;   /* The WAL before this position was written by a standalone node. */
     bool in_batch;
@@ -39,7 +39,7 @@ struct history {
     struct past past[CLUSTER_GROUPS_MAX];
 };
 
-struct history *history_open(struct replica *r, struct error *error)
+struct history *history_open(struct wal_node *w, struct error *error)
 {
     struct history *h = mem_zalloc(MEM_OTHER, sizeof *h);
 
@@ -47,10 +47,10 @@ struct history *history_open(struct replica *r, struct error *error)
         error_set(error, LOOM_E_NOMEM, "recovery failed: out of memory");
         return NULL;
     }
-    h->r = r;
-    h->single_until = r->cluster->identity_file->state == CLUSTER_FILE_NOTHING
+    h->wal_node = w;
+    h->single_until = w->cluster->identity_file->state == CLUSTER_FILE_NOTHING
                           ? UINT64_MAX
-                          : r->cluster->identity_file->single_until;
+                          : w->cluster->identity_file->single_until;
     return h;
 }
 
@@ -158,7 +158,7 @@ static int check_types(const struct history *h, uint16_t group, struct error *er
     const struct raft_entry *last = &past->entries[past->n - 1], *first = last;
     char *copy;
 
-    if (last->type != RAFT_COMMAND || group == replica_membership_id(h->r)) return 0;
+    if (last->type != RAFT_COMMAND || group == wal_node_membership_id(h->wal_node)) return 0;
     while (first->index > past->applied + 1 && first[-1].term == last->term &&
            (first[-1].type == RAFT_PART || first[-1].type == RAFT_CONFIG))
         first--;
@@ -189,7 +189,7 @@ static int add_entry(struct history *h, const struct wal_frame *frame, struct er
      * leader overwrote them, and its entries come next, or they belong to an earlier membership
      * that a WAL_RESET ended. */
     /* The start of a log from before a split belongs to an earlier membership too. */
-    bool precedes_split = frame->index == 1 && h->r->groups[frame->group].depth > 0 &&
+    bool precedes_split = frame->index == 1 && h->wal_node->groups[frame->group].depth > 0 &&
                           frame->term < past->current_term;
 
     if (frame->index > last + 1 || precedes_split) {
@@ -219,23 +219,23 @@ static int add_entry(struct history *h, const struct wal_frame *frame, struct er
 static int apply_payload(struct history *h, uint16_t group, uint64_t index,
                          struct loom_slice payload, uint64_t *ret_stamp_ms, struct error *error)
 {
-    struct group *g = &h->r->groups[group];
+    struct group *g = &h->wal_node->groups[group];
     struct applied applied = {0};
     int rc;
 
-    if (group == replica_membership_id(h->r))
-        rc = membership_table_apply(h->r->cluster, index, payload, error);
+    if (group == wal_node_membership_id(h->wal_node))
+        rc = membership_table_apply(h->wal_node->cluster, index, payload, error);
     else rc = apply_log_entry(g, !h->standalone, payload, &applied, error);
     if (rc != 0) return error_wrap(error, "cannot replay group %u, entry %" PRIu64, group, index);
     if (applied.mismatches != 0)
-        LOG_WARN("replica",
+        LOG_WARN("cluster",
                  "log entry does not match the data: group %u, entry %" PRIu64
                  ". The next scrub compares this copy with the other members",
                  group, index);
     apply_notes(g, applied.notes, false);
     h->has_standalone_writes |= h->standalone;
     if (applied.timestamp_ms > *ret_stamp_ms) *ret_stamp_ms = applied.timestamp_ms;
-    METRIC_ADD(h->r->replayed, applied.n_records);
+    METRIC_ADD(h->wal_node->replayed, applied.n_records);
     return 0;
 }
 
@@ -290,7 +290,7 @@ static int replay_split(struct history *h, uint16_t id, const struct raft_entry 
                         struct error *error)
 {
     const struct split_point point = {entry->index, entry->term};
-    struct group *group = &h->r->groups[id], *child;
+    struct group *group = &h->wal_node->groups[id], *child;
 
     if (entry->type != RAFT_BARRIER || split_depth_of(entry->payload) != group->depth + 1) return 0;
     int rc = split_check_unsharded(group, entry->payload, error);
@@ -320,8 +320,8 @@ static int history_commit(struct history *h, uint16_t group, uint64_t index, uin
             if (entry->type != RAFT_CONFIG) drop_payload(entry);
             past->applied = entry->index;
             past->applied_term = entry->term;
-            h->r->groups[group].n_entries++;
-            METRIC_ADD(h->r->entries_since_snapshot, 1);
+            h->wal_node->groups[group].n_entries++;
+            METRIC_ADD(h->wal_node->entries_since_snapshot, 1);
         }
     }
     return 0;
@@ -379,9 +379,9 @@ static void history_leave(struct history *h, uint16_t group)
     uint64_t term = past->current_term, vote = past->vote;
 
     if (!past->left) return;
-    group_clear(&h->r->groups[group]);
-    if (group == replica_membership_id(h->r))
-        membership_table_load(h->r->cluster, slice_of("", 0), NULL);
+    group_clear(&h->wal_node->groups[group]);
+    if (group == wal_node_membership_id(h->wal_node))
+        membership_table_load(h->wal_node->cluster, slice_of("", 0), NULL);
     past_free(past);
     past->current_term = term;
     past->vote = vote;
@@ -391,7 +391,7 @@ static void history_leave(struct history *h, uint16_t group)
  * here, the snapshot that the node installed later was lost, or was never complete. */
 static int replay_empty_split(struct history *h, const struct wal_frame *frame, struct error *error)
 {
-    struct group *group = &h->r->groups[frame->group], *child;
+    struct group *group = &h->wal_node->groups[frame->group], *child;
     const struct past *past = &h->past[frame->group];
 
     if (group->n_partitions == 0 || frame->term != group->depth + 1) return 0;
@@ -427,7 +427,7 @@ int history_frame(struct history *h, const struct wal_frame *frame, bool last,
         }
         break;
     case WAL_RESET:
-        h->r->groups[frame->group].has_left |= frame->index == 0;
+        h->wal_node->groups[frame->group].has_left |= frame->index == 0;
         past_reset(past, frame);
         break;
     case WAL_COMMIT:
@@ -467,20 +467,20 @@ static int start_member(struct history *h, uint32_t i, struct error *error)
                                .batch_positions = past->batch_positions};
     int rc = raft_boot_config(&boot.boot, &config, error);
 
-    if (rc == 0 && h->r->groups[i].lacks_keys && past->applied == 0)
-        STORE_RELEASE(h->r->groups[i].lacks_keys, false);
+    if (rc == 0 && h->wal_node->groups[i].lacks_keys && past->applied == 0)
+        STORE_RELEASE(h->wal_node->groups[i].lacks_keys, false);
     /* A sole voter must start a new term. Otherwise it would lead again in the term from before the
      * crash, and could write new entries with the same index and term as entries that a learner
      * already has. */
-    if (rc == 0 && raft_is_sole_voter(&config, h->r->self)) {
+    if (rc == 0 && raft_is_sole_voter(&config, h->wal_node->self)) {
         struct wal_frame meta = {.kind = WAL_META, .group = (uint16_t)i};
 
         meta.term = ++boot.boot.current_term;
-        meta.index = boot.boot.vote = h->r->self;
-        rc = replica_write_durably(h->r, &meta, 1, error);
+        meta.index = boot.boot.vote = h->wal_node->self;
+        rc = wal_node_write_durably(h->wal_node, &meta, 1, error);
     }
-    if (rc == 0) rc = member_open(&h->r->groups[i], &boot, error);
-    if (rc == 0 && h->r->groups[i].lacks_keys) check_await_keys(&h->r->groups[i]);
+    if (rc == 0) rc = member_open(&h->wal_node->groups[i], &boot, error);
+    if (rc == 0 && h->wal_node->groups[i].lacks_keys) check_await_keys(&h->wal_node->groups[i]);
     past_free(past);
     return rc;
 }
@@ -492,29 +492,29 @@ static int start_member(struct history *h, uint32_t i, struct error *error)
 static int outdate_snapshots(struct history *h, bool is_from_backup, uint64_t *ret_stamp_ms,
                              struct error *error)
 {
-    struct replica *r = h->r;
-    struct wal_frame *frames = mem_zalloc(MEM_OTHER, 2 * r->map.n_initial * sizeof *frames);
+    struct wal_node *w = h->wal_node;
+    struct wal_frame *frames = mem_zalloc(MEM_OTHER, 2 * w->map.n_initial * sizeof *frames);
     size_t n = 0;
     int rc = 0;
 
     if (frames == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot start the Raft groups: out of memory");
-    for (uint16_t i = 1; rc == 0 && i < r->map.n_initial; i++) {
+    for (uint16_t i = 1; rc == 0 && i < w->map.n_initial; i++) {
         struct raft_boot boot = boot_of(&h->past[i]);
         struct raft_config config;
 
         rc = raft_boot_config(&boot, &config, error);
         /* bootstrap.c reports a member that has only lost the file `cluster`. */
-        if (rc != 0 || !(is_from_backup || raft_is_sole_voter(&config, r->self))) continue;
+        if (rc != 0 || !(is_from_backup || raft_is_sole_voter(&config, w->self))) continue;
         frames[n++] = (struct wal_frame){
-            .kind = WAL_META, .group = i, .index = r->self, .term = boot.current_term + 1};
+            .kind = WAL_META, .group = i, .index = w->self, .term = boot.current_term + 1};
         frames[n++] = (struct wal_frame){.kind = WAL_ENTRY,
                                          .type = RAFT_BARRIER,
                                          .group = i,
                                          .index = boot.snapshot_index + boot.n_entries + 1,
                                          .term = boot.current_term + 1};
     }
-    if (rc == 0 && n > 0) rc = replica_write_durably(r, frames, n, error);
+    if (rc == 0 && n > 0) rc = wal_node_write_durably(w, frames, n, error);
     for (size_t i = 0; rc == 0 && i < n; i++)
         rc = history_frame(h, &frames[i], i == n - 1, ret_stamp_ms, error);
     mem_free(MEM_OTHER, frames);
@@ -529,13 +529,13 @@ static int is_restored(struct history *h, bool *ret, struct error *error)
 {
     struct raft_config config;
 
-    *ret = h->from_other_node && h->r->cluster->identity_file->state == CLUSTER_FILE_NOTHING;
-    for (uint32_t i = 0; *ret && i < replica_n_ids(h->r); i++) {
+    *ret = h->from_other_node && h->wal_node->cluster->identity_file->state == CLUSTER_FILE_NOTHING;
+    for (uint32_t i = 0; *ret && i < wal_node_n_ids(h->wal_node); i++) {
         struct raft_boot boot = boot_of(&h->past[i]);
         int rc = raft_boot_config(&boot, &config, error);
 
         if (rc != 0) return rc;
-        for (uint32_t k = 0; k < config.n; k++) *ret &= config.members[k].id != h->r->self;
+        for (uint32_t k = 0; k < config.n; k++) *ret &= config.members[k].id != h->wal_node->self;
     }
     return 0;
 }
@@ -544,13 +544,13 @@ static int is_restored(struct history *h, bool *ret, struct error *error)
  * new term. It returns the number of frames. */
 static size_t build_detach_frames(struct history *h, uint32_t i, struct wal_frame *frames)
 {
-    struct replica *r = h->r;
+    struct wal_node *w = h->wal_node;
     struct past *past = &h->past[i];
     uint64_t last = past->snapshot_index + past->n;
 
     boot_of(past); /* This raises current_term to at least the term of the last entry. */
     past->current_term++;
-    past->vote = r->self;
+    past->vote = w->self;
     frames[0] = (struct wal_frame){
         .kind = WAL_META, .group = (uint16_t)i, .index = past->vote, .term = past->current_term};
     frames[1] = (struct wal_frame){.kind = WAL_ENTRY,
@@ -558,7 +558,7 @@ static size_t build_detach_frames(struct history *h, uint32_t i, struct wal_fram
                                    .group = (uint16_t)i,
                                    .index = last + 1,
                                    .term = past->current_term,
-                                   .payload = slice_of(r->config_payload, r->config_bytes)};
+                                   .payload = slice_of(w->config_payload, w->config_bytes)};
     return 2;
 }
 
@@ -567,7 +567,7 @@ static size_t build_detach_frames(struct history *h, uint32_t i, struct wal_fram
 static int append_detach_command(struct history *h, struct wal_frame *frames, size_t *n,
                                  char *command, struct error *error)
 {
-    int bytes = force_command(h->r->cluster, command, error);
+    int bytes = force_command(h->wal_node->cluster, command, error);
 
     if (bytes < 0) return bytes;
     frames[*n] = frames[*n - 1];
@@ -584,36 +584,37 @@ static int commit_forced(struct history *h, uint64_t *ret_stamp_ms, struct error
     int rc = 0;
 
     h->standalone = false;
-    for (uint32_t i = 0; rc == 0 && i < replica_n_ids(h->r); i++)
-        if (force_is_sole_voter(h->r->cluster, i))
+    for (uint32_t i = 0; rc == 0 && i < wal_node_n_ids(h->wal_node); i++)
+        if (force_is_sole_voter(h->wal_node->cluster, i))
             rc = history_commit(h, (uint16_t)i, UINT64_MAX, ret_stamp_ms, error);
     return rc;
 }
 
 static int history_detach(struct history *h, uint64_t *ret_stamp_ms, struct error *error)
 {
-    struct replica *r = h->r;
+    struct wal_node *w = h->wal_node;
     char command[MEMBERS_COMMAND_BYTES];
-    struct wal_frame *frames = mem_zalloc(MEM_OTHER, (2 * replica_ids_max(r) + 1) * sizeof *frames);
+    struct wal_frame *frames =
+        mem_zalloc(MEM_OTHER, (2 * wal_node_ids_max(w) + 1) * sizeof *frames);
     int rc = frames != NULL
                  ? commit_forced(h, ret_stamp_ms, error)
                  : error_set(error, LOOM_E_NOMEM, "cannot start the Raft groups: out of memory");
     size_t n = 0;
 
-    for (uint32_t i = 0; rc == 0 && i < replica_n_ids(r); i++)
-        if (force_is_sole_voter(r->cluster, i) &&
-            (i == replica_membership_id(r) || r->groups[i].n_partitions > 0))
+    for (uint32_t i = 0; rc == 0 && i < wal_node_n_ids(w); i++)
+        if (force_is_sole_voter(w->cluster, i) &&
+            (i == wal_node_membership_id(w) || w->groups[i].n_partitions > 0))
             n += build_detach_frames(h, i, frames + n);
-    if (rc == 0 && force_is_new_cluster(r->cluster))
+    if (rc == 0 && force_is_new_cluster(w->cluster))
         rc = append_detach_command(h, frames, &n, command, error);
     if (rc == 0 && n > 0) {
-        rc = replica_write_durably(r, frames, n, error);
+        rc = wal_node_write_durably(w, frames, n, error);
         /* Process the written frames as if they had been read from the WAL. */
         h->batch_position = frames[0].position;
         for (size_t i = 0; rc == 0 && i < n; i++)
             if (frames[i].kind == WAL_ENTRY) rc = add_entry(h, &frames[i], error);
         if (rc == 0) rc = commit_forced(h, ret_stamp_ms, error);
-        if (rc == 0) rc = force_done(r->cluster, error);
+        if (rc == 0) rc = force_done(w->cluster, error);
     }
     mem_free(MEM_OTHER, frames);
     return rc;
@@ -621,8 +622,8 @@ static int history_detach(struct history *h, uint64_t *ret_stamp_ms, struct erro
 
 bool history_is_sole_copy(const struct history *h)
 {
-    for (uint32_t i = 0; i < replica_n_ids(h->r); i++)
-        if (force_is_sole_voter(h->r->cluster, i)) return true;
+    for (uint32_t i = 0; i < wal_node_n_ids(h->wal_node); i++)
+        if (force_is_sole_voter(h->wal_node->cluster, i)) return true;
     return h->single_until == UINT64_MAX;
 }
 
@@ -631,7 +632,7 @@ int history_start(struct history *h, uint64_t *ret_stamp_ms, struct error *error
     bool restored;
     int rc;
 
-    for (uint32_t i = 0; i < replica_ids_max(h->r); i++) {
+    for (uint32_t i = 0; i < wal_node_ids_max(h->wal_node); i++) {
         history_leave(h, (uint16_t)i);
         if (h->past[i].gap > 0)
             return error_set(
@@ -640,18 +641,18 @@ int history_start(struct history *h, uint64_t *ret_stamp_ms, struct error *error
                 " follows entry %" PRIu64,
                 i, h->past[i].gap, h->past[i].snapshot_index + h->past[i].n);
     }
-    for (uint32_t i = 1; h->has_standalone_writes && i < h->r->map.n_initial; i++)
-        group_timestamp(&h->r->groups[i], group_timestamp(&h->r->groups[0], 0));
+    for (uint32_t i = 1; h->has_standalone_writes && i < h->wal_node->map.n_initial; i++)
+        group_timestamp(&h->wal_node->groups[i], group_timestamp(&h->wal_node->groups[0], 0));
     rc = is_restored(h, &restored, error);
     if (rc == 0 && h->has_standalone_writes && h->single_until == UINT64_MAX)
         rc = outdate_snapshots(h, restored, ret_stamp_ms, error);
-    h->r->cluster->recovered = wal_position(h->r->log);
-    if (rc == 0 && restored) rc = force_new_cluster(h->r->cluster, error);
+    h->wal_node->cluster->recovered = wal_position(h->wal_node->log);
+    if (rc == 0 && restored) rc = force_new_cluster(h->wal_node->cluster, error);
     if (rc == 0) rc = history_detach(h, ret_stamp_ms, error);
-    for (uint32_t i = 0; rc == 0 && i < replica_ids_max(h->r); i++) {
-        stall_lock(&h->r->groups[i].lock);
+    for (uint32_t i = 0; rc == 0 && i < wal_node_ids_max(h->wal_node); i++) {
+        stall_lock(&h->wal_node->groups[i].lock);
         rc = start_member(h, i, error);
-        pthread_mutex_unlock(&h->r->groups[i].lock);
+        pthread_mutex_unlock(&h->wal_node->groups[i].lock);
     }
     return rc;
 }

@@ -14,7 +14,7 @@
 #include "plugins/internal/wal/state/apply.h"
 
 struct history;
-struct history *history_open(struct replica *r, struct error *error);
+struct history *history_open(struct wal_node *w, struct error *error);
 void history_close(struct history *history);
 /* history_begin() sets the starting state of a group from the loaded snapshot. `from_other_node` is
  * true if another node took the snapshot, which means that the data directory was restored from a

@@ -96,7 +96,7 @@ static bool replicated_settle(struct group *group, bool may_undo)
 
     if (m != NULL && (m->jobs & JOB_CLEAR)) return false;
     if (may_undo && member_undo(group, &error) != 0) {
-        replica_broken(group->replica, &error);
+        wal_node_broken(group->wal_node, &error);
         return false;
     }
     return !group_has_changes(group);
@@ -107,7 +107,7 @@ static bool replicated_settle(struct group *group, bool may_undo)
 static bool redirect_client(struct submit_queue *queue, const struct call *call,
                             struct group *group, char *why, size_t capacity)
 {
-    struct cluster *c = queue->replica->cluster;
+    struct cluster *c = queue->wal_node->cluster;
     /* As on a Redis replica, a write after READONLY is redirected. A detached call has no client
      * that could follow a redirection. */
     bool wants = (cluster_redirects(c, call->session) && !call->detached) ||
@@ -140,7 +140,7 @@ enum route_choice {
 static enum route_choice choose_route(struct submit_queue *queue, const struct call *call,
                                       bool exec, struct group *group, char *why, size_t capacity)
 {
-    struct cluster *c = queue->replica->cluster;
+    struct cluster *c = queue->wal_node->cluster;
     /* A script always needs a request, which restricts it to its group. */
     bool reads = !exec && (call->command->flags & (COMMAND_READ | COMMAND_SCRIPT)) == COMMAND_READ;
     uint64_t now_ms = clock_boot_ms();
@@ -158,7 +158,7 @@ static enum route_choice choose_route(struct submit_queue *queue, const struct c
         return ROUTE_REFUSED;
     }
     if ((store_mismatched(call->store) >> call->session->db & 1) && call->command->first_key != 0 &&
-        replica_n_groups(queue->replica) > 1) {
+        wal_node_n_groups(queue->wal_node) > 1) {
         snprintf(why, capacity, REQUEST_MISMATCHED, call->session->db, call->session->db);
         return ROUTE_REFUSED;
     }
@@ -189,7 +189,7 @@ static enum route_choice choose_route(struct submit_queue *queue, const struct c
 static enum execute_action propose_watch(struct submit_queue *queue, struct call *call,
                                          uint32_t group, const char *refusal, struct request **ret)
 {
-    struct cluster *c = queue->replica->cluster;
+    struct cluster *c = queue->wal_node->cluster;
     char why[400];
 
     if (session_in_multi(call->session)) return EXECUTE_NOW;
@@ -206,7 +206,7 @@ static enum execute_action propose_watch(struct submit_queue *queue, struct call
 static bool is_supported_by_all(struct cluster *c, const struct command *command)
 {
     if (bootstrap_state(c) != BOOTSTRAP_FORMED) return command->set == EPOCH_OWN_SET;
-    return command_is_active(command, &c->replica->epochs);
+    return command_is_active(command, &c->wal_node->epochs);
 }
 
 static bool is_too_new(struct cluster *c, const struct call *call)
@@ -224,9 +224,9 @@ static bool is_too_new(struct cluster *c, const struct call *call)
  * determine when its client is next. */
 static bool supports_wait_ids(const struct submit_queue *queue, uint32_t group)
 {
-    struct replica *r = queue->replica;
+    struct wal_node *w = queue->wal_node;
 
-    return bootstrap_state(r->cluster) == BOOTSTRAP_FORMED && replicated_applies(&r->groups[group]);
+    return bootstrap_state(w->cluster) == BOOTSTRAP_FORMED && replicated_applies(&w->groups[group]);
 }
 
 /* may_follow() returns false if a write must wait for its client's earlier reads. A read that is
@@ -255,8 +255,8 @@ static bool may_follow(struct submit_queue *queue, const struct call *call, bool
 static enum execute_action replicated_propose(struct submit_queue *queue, struct call *call,
                                               const struct store_key *key, struct request **ret)
 {
-    struct replica *r = queue->replica;
-    bool strict = call->session->cluster_client || cluster_redirects(r->cluster, call->session);
+    struct wal_node *w = queue->wal_node;
+    bool strict = call->session->cluster_client || cluster_redirects(w->cluster, call->session);
     enum scatter_where where = SCATTER_ONE;
     const char *error = NULL;
     uint32_t group = 0;
@@ -269,12 +269,12 @@ static enum execute_action replicated_propose(struct submit_queue *queue, struct
     if (call->command->flags & COMMAND_WATCHES)
         return propose_watch(queue, call, group, error, ret);
     if (where == SCATTER_REFUSED) return submit_queue_refuse(queue, call, error, ret);
-    if (is_too_new(r->cluster, call)) return submit_queue_refuse(queue, call, COMMAND_TOO_NEW, ret);
+    if (is_too_new(w->cluster, call)) return submit_queue_refuse(queue, call, COMMAND_TOO_NEW, ret);
     if (call->wait_id != 0 && (where != SCATTER_ONE || !supports_wait_ids(queue, group)))
         call->wait_id = 0;
     enum route_choice choice =
         choose_route(queue, call, call_is_exec(call),
-                     where == SCATTER_ONE ? &r->groups[group] : NULL, why, sizeof why);
+                     where == SCATTER_ONE ? &w->groups[group] : NULL, why, sizeof why);
 
     if (choice == ROUTE_NOW) return EXECUTE_NOW;
     if (choice == ROUTE_REFUSED) return submit_queue_refuse(queue, call, why, ret);

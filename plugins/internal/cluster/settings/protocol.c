@@ -114,7 +114,7 @@ static int apply_record(struct settings_protocol *p, struct error *error)
 /* reachable_leader() returns the leader of the membership group, or the coordinator, or 0. */
 static uint64_t reachable_leader(struct cluster *c)
 {
-    uint32_t group = replica_membership_id(c->replica);
+    uint32_t group = wal_node_membership_id(c->wal_node);
 
     return cluster_is_cache(c) || cluster_is_led(c, group) ? leader_of(c, group) : 0;
 }

@@ -40,15 +40,15 @@ static int mark_part_file(void *arg, const char *name)
 
 static void sweep_part_files(struct installs *all)
 {
-    struct replica *r = all->c->replica;
+    struct wal_node *w = all->c->wal_node;
     bool found[CLUSTER_GROUPS_MAX] = {false};
     char path[INSTALL_PATH_BYTES];
 
-    if (r->disk->ops->list(r->disk, r->dir, mark_part_file, found) < 0) return;
+    if (w->disk->ops->list(w->disk, w->dir, mark_part_file, found) < 0) return;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++) {
         if (!found[i]) continue;
         install_part_path(all, i, path);
-        (void)r->disk->ops->unlink(r->disk, path);
+        (void)w->disk->ops->unlink(w->disk, path);
     }
 }
 
@@ -84,15 +84,15 @@ void installs_close(struct cluster *c)
  * a snapshot has the halves of a split, they cannot be sent. */
 static void save_splits(struct cluster *c)
 {
-    struct replica *r = c->replica;
+    struct wal_node *w = c->wal_node;
 
     if (installs_loading(c)) return;
     if (LOAD_RELAXED(c->split_is_unsaved) &&
         __atomic_exchange_n(&c->split_is_unsaved, false, __ATOMIC_ACQ_REL)) {
-        if (snapshotter_request(r)) c->installs->split_sequence = LOAD_RELAXED(r->sequence) + 1;
+        if (snapshotter_request(w)) c->installs->split_sequence = LOAD_RELAXED(w->sequence) + 1;
         else STORE_RELAXED(c->split_is_unsaved, true);
-    } else if (LOAD_RELAXED(r->sequence) < c->installs->split_sequence) {
-        snapshotter_request(r);
+    } else if (LOAD_RELAXED(w->sequence) < c->installs->split_sequence) {
+        snapshotter_request(w);
     }
 }
 

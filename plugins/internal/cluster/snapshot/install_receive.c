@@ -32,7 +32,7 @@
 /* receiving_close() closes the file and its reader. */
 static void receiving_close(struct installs *all, struct receiving *a)
 {
-    struct disk *disk = all->c->replica->disk;
+    struct disk *disk = all->c->wal_node->disk;
 
     if (a->fd >= 0) disk->ops->close(disk, a->fd);
     snapshot_reader_close(a->reader);
@@ -45,7 +45,7 @@ static void receiving_close(struct installs *all, struct receiving *a)
  * waits for a reply sends this node no snapshot of any other group. */
 static void receiving_drop(struct installs *all, struct receiving *a)
 {
-    struct disk *disk = all->c->replica->disk;
+    struct disk *disk = all->c->wal_node->disk;
 
     receiving_close(all, a);
     (void)disk->ops->unlink(disk, a->path);
@@ -130,8 +130,8 @@ static void reply_up_to_date(struct group *group, const struct peer *peer,
                        "inconsistent Raft state: group %u accepted a snapshot up to entry %" PRIu64
                        " although it has committed up to entry %" PRIu64,
                        group->index, offer->last_index, raft_commit_index(group->raft));
-    if (rc == LOOM_E_INVALID) LOG_WARN("replica", "%s", error.text);
-    else if (rc != 0) replica_broken(group->replica, &error);
+    if (rc == LOOM_E_INVALID) LOG_WARN("cluster", "%s", error.text);
+    else if (rc != 0) wal_node_broken(group->wal_node, &error);
     else member_handle_ready(group, &update);
 }
 
@@ -161,7 +161,7 @@ static enum install_refusal receiving_check_range(struct group *group,
 static int64_t growth_bytes(struct cluster *c, const struct snapshot_file *file)
 {
     struct group *group = cluster_group_at(c, file->group);
-    const struct store *store = c->replica->store;
+    const struct store *store = c->wal_node->store;
     int64_t bytes = (int64_t)MAX(file->raw_bytes + file->n_records * RECORD_OVERHEAD_BYTES,
                                  file->n_records * c->deferrals[file->group].key_bytes);
 
@@ -178,7 +178,7 @@ static int64_t growth_bytes(struct cluster *c, const struct snapshot_file *file)
 static enum install_refusal check_memory(struct installs *all, const struct install_offer *offer,
                                          uint64_t now_ms)
 {
-    const struct store *store = all->c->replica->store;
+    const struct store *store = all->c->wal_node->store;
     struct group *group = cluster_group_at(all->c, offer->file.group);
     struct deferral *deferral = &all->c->deferrals[group->index];
     int64_t max = (int64_t)store_max_memory(store), bytes = growth_bytes(all->c, &offer->file);
@@ -203,7 +203,7 @@ static enum install_refusal check_memory(struct installs *all, const struct inst
         group->fitting_index = 0;
         group->oversized_index = offer->last_index;
         pthread_mutex_unlock(&group->lock);
-        LOG_INFO("replica", "snapshot deferred: the keys of group %u do not fit on this node yet",
+        LOG_INFO("cluster", "snapshot deferred: the keys of group %u do not fit on this node yet",
                  group->index);
     }
     if (now_ms >= deferral->until_ms) return 0;
@@ -216,7 +216,7 @@ static enum install_refusal check_memory(struct installs *all, const struct inst
 static enum install_refusal check_offer(struct installs *all, const struct peer *peer,
                                         const struct install_offer *offer, uint64_t now_ms)
 {
-    struct replica *r = all->c->replica;
+    struct wal_node *w = all->c->wal_node;
     struct group *group = cluster_group_at(all->c, offer->file.group);
     enum install_refusal why = 0;
     int64_t left;
@@ -241,16 +241,16 @@ static enum install_refusal check_offer(struct installs *all, const struct peer 
     pthread_mutex_unlock(&group->lock);
     if (why == 0 && is_catch_up) why = check_memory(all, offer, now_ms);
     if (why != 0) return why;
-    if (LOAD_RELAXED(r->disk_stalled)) return INSTALL_LATER;
-    left = r->disk->ops->free_bytes(r->disk, r->dir);
-    if (left >= 0 && (uint64_t)left < offer->file.file_bytes + r->settings.reserve_bytes)
+    if (LOAD_RELAXED(w->disk_stalled)) return INSTALL_LATER;
+    left = w->disk->ops->free_bytes(w->disk, w->dir);
+    if (left >= 0 && (uint64_t)left < offer->file.file_bytes + w->settings.reserve_bytes)
         return INSTALL_NO_SPACE;
     return 0;
 }
 
 void install_part_path(const struct installs *all, uint32_t group, char ret[INSTALL_PATH_BYTES])
 {
-    snprintf(ret, INSTALL_PATH_BYTES, "%.4000s/" PART_START "%03u" PART_END, all->c->replica->dir,
+    snprintf(ret, INSTALL_PATH_BYTES, "%.4000s/" PART_START "%03u" PART_END, all->c->wal_node->dir,
              group);
 }
 
@@ -259,7 +259,7 @@ void install_part_path(const struct installs *all, uint32_t group, char ret[INST
 static enum install_refusal receiving_begin(struct installs *all, struct peer *peer,
                                             const struct install_frame *frame, uint64_t now_ms)
 {
-    struct disk *disk = all->c->replica->disk;
+    struct disk *disk = all->c->wal_node->disk;
     struct receiving *a = mem_zalloc(MEM_BACKGROUND, sizeof *a);
     uint32_t group = frame->offer.file.group;
 
@@ -275,7 +275,7 @@ static enum install_refusal receiving_begin(struct installs *all, struct peer *p
     (void)disk->ops->unlink(disk, a->path);
     a->fd = disk->ops->open(disk, a->path, DISK_CREATE);
     if (a->fd < 0) {
-        LOG_WARN("replica", "cannot create snapshot transfer file %s: %s", a->path,
+        LOG_WARN("cluster", "cannot create snapshot transfer file %s: %s", a->path,
                  strerror(-a->fd));
         mem_free(MEM_BACKGROUND, a);
         return INSTALL_NO_SPACE;
@@ -284,7 +284,7 @@ static enum install_refusal receiving_begin(struct installs *all, struct peer *p
     pthread_mutex_lock(&all->lock);
     all->receiving[group] = a;
     pthread_mutex_unlock(&all->lock);
-    LOG_INFO("replica",
+    LOG_INFO("cluster",
              "receiving snapshot: group %u, up to entry %" PRIu64 ", %" PRIu64
              " bytes, from node %s",
              group, a->offer.last_index, a->offer.file.file_bytes, peer->name);
@@ -344,7 +344,7 @@ static struct receiving *receiving_find(struct installs *all, const struct peer 
 static int on_chunk(struct installs *all, struct receiving *a, const struct install_frame *frame,
                     uint64_t now_ms, struct error *error)
 {
-    struct disk *disk = all->c->replica->disk;
+    struct disk *disk = all->c->wal_node->disk;
     uint64_t left = a->offer.file.file_bytes - a->received_bytes;
     int rc;
 
@@ -355,7 +355,7 @@ static int on_chunk(struct installs *all, struct receiving *a, const struct inst
                          "invalid snapshot chunk: peer %s sent more data than it announced",
                          a->peer->name);
     if (crc32c(0, frame->bytes.data, frame->bytes.len) != frame->crc) {
-        LOG_WARN("replica",
+        LOG_WARN("cluster",
                  "corrupt snapshot chunk: group %u, from node %s, CRC mismatch at offset %" PRIu64,
                  a->offer.file.group, a->peer->name, frame->offset);
         receiving_refuse(all, a, INSTALL_DAMAGED);
@@ -363,7 +363,7 @@ static int on_chunk(struct installs *all, struct receiving *a, const struct inst
     }
     rc = disk_write_all(disk, a->fd, a->received_bytes, frame->bytes.data, frame->bytes.len);
     if (rc != 0) {
-        LOG_WARN("replica", "cannot write snapshot transfer file %s: %s", a->path, strerror(-rc));
+        LOG_WARN("cluster", "cannot write snapshot transfer file %s: %s", a->path, strerror(-rc));
         receiving_refuse(all, a, INSTALL_NO_SPACE);
         return 0;
     }
@@ -375,14 +375,14 @@ static int on_chunk(struct installs *all, struct receiving *a, const struct inst
 
 static void refuse_damaged(struct installs *all, struct receiving *a, const struct error *error)
 {
-    LOG_WARN("replica", "invalid snapshot received for group %u: %s", a->offer.file.group,
+    LOG_WARN("cluster", "invalid snapshot received for group %u: %s", a->offer.file.group,
              error->text);
     receiving_refuse(all, a, INSTALL_DAMAGED);
 }
 
 static void on_end(struct installs *all, struct receiving *a, uint64_t now_ms)
 {
-    struct disk *disk = all->c->replica->disk;
+    struct disk *disk = all->c->wal_node->disk;
     struct error error = {0};
 
     if (a->state != RECEIVING_CHUNKS) return;
@@ -406,7 +406,7 @@ int receiving_on_message(struct installs *all, struct peer *peer, const struct i
     struct receiving *a;
 
     if (frame->kind == INSTALL_BEGIN) {
-        if (frame->offer.file.group >= replica_ids_max(all->c->replica))
+        if (frame->offer.file.group >= wal_node_ids_max(all->c->wal_node))
             return error_set(error, LOOM_E_INVALID,
                              "invalid snapshot offer: peer %s named group %u, which does not exist",
                              peer->name, frame->offer.file.group);
@@ -485,7 +485,7 @@ static void restart_log(struct group *group, const struct install_offer *offer)
                               .index = offer->last_index,
                               .term = offer->last_term};
 
-    wal_append_deferred(group->replica->log, &reset, 1);
+    wal_append_deferred(group->wal_node->log, &reset, 1);
     entry_cache_reset(&group->member->cache, offer->last_index);
     group->last_index = offer->last_index;
     STORE_RELEASE(group->commit, offer->last_index);
@@ -524,8 +524,8 @@ static bool offer_to_engine(struct group *group, struct receiving *a, uint64_t n
     int rc = raft_install(group->raft, &message, now_ms, &update, &error);
 
     if (rc != 0) {
-        if (rc == LOOM_E_INVALID) LOG_WARN("replica", "%s", error.text);
-        else replica_broken(group->replica, &error);
+        if (rc == LOOM_E_INVALID) LOG_WARN("cluster", "%s", error.text);
+        else wal_node_broken(group->wal_node, &error);
         return false;
     }
     member_handle_ready(group, &update);
@@ -547,8 +547,8 @@ static void receiving_accept(struct installs *all, struct receiving *a, uint64_t
      * checkpoint of the old data could be mistaken for the repaired data. */
     if (receiving_check_range(group, &a->offer) != 0) why = INSTALL_LATER;
     else if (a->offer.term == INSTALL_TERM_REPAIR)
-        why = snapshotter_pause(group->replica) ? receiving_check_repair(group, &a->offer)
-                                                : INSTALL_LATER;
+        why = snapshotter_pause(group->wal_node) ? receiving_check_repair(group, &a->offer)
+                                                 : INSTALL_LATER;
     else if (raft_term(group->raft) > a->offer.term) why = INSTALL_STALE;
     else if (!offer_to_engine(group, a, now_ms)) why = INSTALL_NOT_NEEDED;
     if (why == 0) {
@@ -557,7 +557,7 @@ static void receiving_accept(struct installs *all, struct receiving *a, uint64_t
         a->next_partition = 0;
         a->reached = RECEIVING_CLEAR;
         if (group->n_partitions > 0) member_add_job(group, JOB_INSTALL);
-        LOG_INFO("replica",
+        LOG_INFO("cluster",
                  "installing snapshot: group %u, up to entry %" PRIu64 ", replacing the local data",
                  group->index, a->offer.last_index);
     }
@@ -588,17 +588,18 @@ static int load_block(void *arg, uint16_t group, struct loom_slice records, uint
 {
     struct cluster *c = arg;
 
-    if (group == replica_membership_id(c->replica)) return membership_table_load(c, records, error);
+    if (group == wal_node_membership_id(c->wal_node))
+        return membership_table_load(c, records, error);
     struct group *g = cluster_group_at(c, group);
 
-    return checkpoint_load_group(c->replica->store, g->first_partition, g->n_partitions, records, n,
-                                 load_section, g, error);
+    return checkpoint_load_group(c->wal_node->store, g->first_partition, g->n_partitions, records,
+                                 n, load_section, g, error);
 }
 
 static void load_finish(struct installs *all, struct receiving *a, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(all->c, a->offer.file.group);
-    struct disk *disk = all->c->replica->disk;
+    struct disk *disk = all->c->wal_node->disk;
 
     receiving_close(all, a);
     (void)disk->ops->unlink(disk, a->path);
@@ -607,14 +608,14 @@ static void load_finish(struct installs *all, struct receiving *a, uint64_t now_
     receiving_set_state(a, RECEIVING_LOADED, now_ms);
     pthread_mutex_unlock(&group->lock);
     __atomic_fetch_sub(&all->n_loading, 1, __ATOMIC_RELAXED);
-    snapshotter_forget_failure(all->c->replica); /* The replaced data may have caused it. */
+    snapshotter_forget_failure(all->c->wal_node); /* The replaced data may have caused it. */
 }
 
 /* check_restored_fit() keeps a new member from causing the eviction of restored keys. The leader
  * cannot foresee that for a storage tier, or for a limit that only this node has. */
 static int check_restored_fit(const struct group *group, struct error *error)
 {
-    const struct store *store = group->replica->store;
+    const struct store *store = group->wal_node->store;
 
     if (store_restore_phase(store) != RESTORE_LOADED || group->member->voters.self ||
         fit_check(store, RESTORE_LOADED, error) == 0)
@@ -641,7 +642,7 @@ void install_load_step(struct group *group)
            group->depth < a->offer.splits.depth)
         rc = split_without_keys(group, false, &error);
     if (rc != 0) {
-        replica_broken(group->replica, &error);
+        wal_node_broken(group->wal_node, &error);
         return;
     }
     pthread_mutex_unlock(&group->lock);
@@ -649,7 +650,7 @@ void install_load_step(struct group *group)
     else if (a->next_partition < group->n_partitions)
         group_clear_partition(group, a->next_partition++);
     else
-        rc = snapshot_reader_open(group->replica->disk, a->path, &a->offer.file, load_block, c,
+        rc = snapshot_reader_open(group->wal_node->disk, a->path, &a->offer.file, load_block, c,
                                   &a->reader, &why);
     mem_prepay_end();
     stall_lock(&group->lock);
@@ -660,7 +661,7 @@ void install_load_step(struct group *group)
     if (rc != 0) {
         error_set(&error, why.code, "cannot load received snapshot of group %u: %s", group->index,
                   why.text);
-        replica_broken(group->replica, &error);
+        wal_node_broken(group->wal_node, &error);
         return;
     }
     if (a->reader != NULL) a->reached = more ? RECEIVING_LOAD : RECEIVING_LOADED;
@@ -699,7 +700,7 @@ void install_snapshot_done(struct cluster *c, struct group *group, uint64_t inde
     bool repair = !raft_installing(group->raft);
 
     if (!repair && raft_installed(group->raft, clock_boot_ms(), &update, &error) != 0) {
-        replica_broken(group->replica, &error);
+        wal_node_broken(group->wal_node, &error);
         return;
     }
     member_set_data(group->member, DATA_LIVE);
@@ -747,7 +748,7 @@ static void receiving_step(struct installs *all, struct receiving *a, uint64_t n
     case RECEIVING_LOAD: follow_load(all, a, now_ms); break;
     case RECEIVING_LOADED:
         if (!__atomic_load_n(&a->installed, __ATOMIC_ACQUIRE)) break;
-        LOG_INFO("replica", "snapshot installed: group %u continues with log replication",
+        LOG_INFO("cluster", "snapshot installed: group %u continues with log replication",
                  a->offer.file.group);
         install_send_control(a->peer, INSTALL_INSTALLED, a->transfer, 0);
         receiving_drop(all, a);
@@ -766,11 +767,11 @@ static void accept_all(struct installs *all, const struct tally *tally, uint64_t
 {
     bool awaits_more = tally->n_coming > 0 && now_ms < tally->first_ready_ms + BATCH_WAIT_MS;
     /* The snapshot that the loaded groups wait for may fail until another group is repaired. */
-    bool awaits_snapshot = tally->n_loaded > 0 && !snapshotter_has_failed(all->c->replica) &&
-                           !replica_lacks_keys(all->c->replica);
+    bool awaits_snapshot = tally->n_loaded > 0 && !snapshotter_has_failed(all->c->wal_node) &&
+                           !wal_node_lacks_keys(all->c->wal_node);
     bool is_due = tally->n_ready > 0 && tally->n_loading == 0 && !awaits_snapshot && !awaits_more;
 
-    if (!is_due || !snapshotter_pause(all->c->replica) || LOAD_RELAXED(all->c->replica->stopping))
+    if (!is_due || !snapshotter_pause(all->c->wal_node) || LOAD_RELAXED(all->c->wal_node->stopping))
         return;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
         if (all->receiving[i] != NULL && all->receiving[i]->state == RECEIVING_READY &&
@@ -789,6 +790,6 @@ uint64_t receiving_tick(struct installs *all, uint64_t now_ms)
         if (all->receiving[i] != NULL) receiving_step(all, all->receiving[i], now_ms);
     receiving_tally(all, &tally);
     accept_all(all, &tally, now_ms);
-    if (tally.n_loading == 0 && tally.n_loaded > 0) snapshotter_request(all->c->replica);
+    if (tally.n_loading == 0 && tally.n_loaded > 0) snapshotter_request(all->c->wal_node);
     return now_ms + TICK_INTERVAL_MS;
 }

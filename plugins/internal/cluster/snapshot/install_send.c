@@ -123,12 +123,12 @@ static void set_state(struct sending *s, enum sending_state state, uint64_t now_
 
 static void close_file(struct installs *all, struct sending *s)
 {
-    struct replica *r = all->c->replica;
+    struct wal_node *w = all->c->wal_node;
 
     if (s->fd < 0) return;
-    r->disk->ops->close(r->disk, s->fd);
+    w->disk->ops->close(w->disk, s->fd);
     s->fd = -1;
-    replica_snapshot_unpin(r, pin_owner(s));
+    wal_node_snapshot_unpin(w, pin_owner(s));
 }
 
 /* abort_transfer() stops the transfer. It is retried after `pause_ms` if it is still requested. */
@@ -224,21 +224,21 @@ static void make_offer(struct installs *all, struct sending *s, const struct sna
  * deleted. */
 static int open_file(struct installs *all, struct sending *s, struct error *error)
 {
-    struct replica *r = all->c->replica;
+    struct wal_node *w = all->c->wal_node;
     char name[SNAPSHOT_FILE_NAME_BYTES], path[INSTALL_PATH_BYTES];
 
     snapshot_file_name(&s->offer.file, name);
-    snprintf(path, sizeof path, "%.4000s/%s", r->dir, name);
-    snapshotter_pin(r, pin_owner(s), s->offer.file.sequence, LEASE_MS);
-    s->fd = r->disk->ops->open(r->disk, path, DISK_READ);
+    snprintf(path, sizeof path, "%.4000s/%s", w->dir, name);
+    snapshotter_pin(w, pin_owner(s), s->offer.file.sequence, LEASE_MS);
+    s->fd = w->disk->ops->open(w->disk, path, DISK_READ);
     if (s->fd >= 0) return 0;
-    replica_snapshot_unpin(r, pin_owner(s));
+    wal_node_snapshot_unpin(w, pin_owner(s));
     return error_set(error, LOOM_E_IO, "cannot open snapshot file %s: %s", path, strerror(-s->fd));
 }
 
 static int sending_prepare(struct installs *all, struct sending *s, struct error *error)
 {
-    struct replica *r = all->c->replica;
+    struct wal_node *w = all->c->wal_node;
     struct snapshot_found *found = mem_alloc(MEM_BACKGROUND, SNAPSHOT_FOUND_MAX * sizeof *found);
     const struct snapshot_found *chosen;
     const struct snapshot_group *g;
@@ -251,8 +251,8 @@ static int sending_prepare(struct installs *all, struct sending *s, struct error
     pthread_mutex_lock(&all->lock);
     index = s->wanted_index > s->least_index ? s->wanted_index : s->least_index;
     pthread_mutex_unlock(&all->lock);
-    rc = snapshot_list(r->disk, r->dir, found, &n, NULL, NULL, error);
-    chosen = rc == 0 ? choose_snapshot(found, n, s, index, &r->groups[s->group], &g) : NULL;
+    rc = snapshot_list(w->disk, w->dir, found, &n, NULL, NULL, error);
+    chosen = rc == 0 ? choose_snapshot(found, n, s, index, &w->groups[s->group], &g) : NULL;
     if (rc == 0 && chosen == NULL)
         rc = error_set(error, LOOM_E_STATE,
                        "cannot send snapshot yet: group %u has no snapshot up to entry %" PRIu64
@@ -264,7 +264,7 @@ static int sending_prepare(struct installs *all, struct sending *s, struct error
     }
     for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);
     mem_free(MEM_BACKGROUND, found);
-    if (rc == LOOM_E_STATE) snapshotter_request(r);
+    if (rc == LOOM_E_STATE) snapshotter_request(w);
     return rc;
 }
 
@@ -280,15 +280,15 @@ static void sending_begin(struct installs *all, struct sending *s, uint64_t now_
     struct error error;
 
     if (sending_prepare(all, s, &error) != 0) {
-        if (error.code == LOOM_E_STATE) LOG_INFO("replica", "%s", error.text);
-        else LOG_WARN("replica", "%s", error.text);
+        if (error.code == LOOM_E_STATE) LOG_INFO("cluster", "%s", error.text);
+        else LOG_WARN("cluster", "%s", error.text);
         abort_transfer(all, s, now_ms, RETRY_MS);
     } else if (!install_send_begin(s->peer, s->transfer, &s->offer)) {
         abort_transfer(all, s, now_ms, RETRY_MS);
     } else {
         s->pinned_ms = now_ms;
         set_state(s, SENDING_BEGUN, now_ms);
-        LOG_INFO("replica",
+        LOG_INFO("cluster",
                  "sending snapshot: group %u, up to entry %" PRIu64 ", %" PRIu64
                  " bytes, to node %s",
                  s->group, s->offer.last_index, s->offer.file.file_bytes, s->peer->name);
@@ -323,17 +323,17 @@ static uint64_t bucket_wait_ms(const struct installs *all)
 /* send_chunk() sends the next chunk. It returns false if no chunk can be sent now. */
 static bool send_chunk(struct installs *all, struct sending *s, uint64_t now_ms)
 {
-    struct replica *r = all->c->replica;
+    struct wal_node *w = all->c->wal_node;
     uint64_t left = s->offer.file.file_bytes - s->sent;
     size_t bytes = left < INSTALL_CHUNK_BYTES ? (size_t)left : INSTALL_CHUNK_BYTES;
     ssize_t n;
     bool is_throttled = s->sent - s->acked + bytes > INSTALL_WINDOW_BYTES || all->tokens <= 0;
 
     if (left == 0 || is_throttled || link_out_full(s->peer->out)) return false;
-    n = disk_read_all(r->disk, s->fd, s->sent, all->chunk, bytes);
+    n = disk_read_all(w->disk, s->fd, s->sent, all->chunk, bytes);
     if (n != (ssize_t)bytes) {
         LOG_ERROR(
-            "replica", "cannot read snapshot of group %u for node %s at offset %" PRIu64 ": %s",
+            "cluster", "cannot read snapshot of group %u for node %s at offset %" PRIu64 ": %s",
             s->group, s->peer->name, s->sent, n < 0 ? strerror((int)-n) : "unexpected end of file");
         abort_transfer(all, s, now_ms, DISK_FULL_RETRY_MS);
         return false;
@@ -352,7 +352,7 @@ static void send_chunks(struct installs *all, struct sending *s, uint64_t now_ms
     uint32_t n = 0;
 
     if (now_ms - s->pinned_ms > LEASE_MS / 3) {
-        snapshotter_pin(all->c->replica, pin_owner(s), s->offer.file.sequence, LEASE_MS);
+        snapshotter_pin(all->c->wal_node, pin_owner(s), s->offer.file.sequence, LEASE_MS);
         s->pinned_ms = now_ms;
     }
     while (n < CHUNKS_PER_TICK && send_chunk(all, s, now_ms)) n++;
@@ -387,7 +387,7 @@ static void on_refusal(struct installs *all, struct sending *s, enum install_ref
 
     if (why == INSTALL_TOO_LARGE) s->least_index = s->offer.last_index + 1;
     if (why > INSTALL_LATER && why <= INSTALL_TOO_LARGE)
-        LOG_INFO("replica", "snapshot refused: group %u, by node %s: %s", s->group, s->peer->name,
+        LOG_INFO("cluster", "snapshot refused: group %u, by node %s: %s", s->group, s->peer->name,
                  reasons[why]);
     abort_transfer(all, s, now_ms, pause_ms);
 }
@@ -397,7 +397,7 @@ static void on_installed(struct installs *all, struct sending *s, uint64_t now_m
     close_file(all, s);
     set_state(s, SENDING_DONE, now_ms);
     __atomic_fetch_add(&all->c->n_transfers, 1, __ATOMIC_RELAXED);
-    LOG_INFO("replica",
+    LOG_INFO("cluster",
              "snapshot transfer complete: group %u, node %s has installed the snapshot up to entry "
              "%" PRIu64,
              s->group, s->peer->name, s->offer.last_index);
@@ -463,7 +463,7 @@ static bool sending_step(struct installs *all, struct sending *s, uint64_t now_m
         return wanted;
     }
     if ((!wanted && s->state != SENDING_VERIFIED) || now_ms > s->touched_ms + silence_ms) {
-        LOG_INFO("replica", "snapshot transfer aborted: group %u, to node %s: %s", s->group,
+        LOG_INFO("cluster", "snapshot transfer aborted: group %u, to node %s: %s", s->group,
                  s->peer->name,
                  wanted ? "timed out waiting for a reply" : "the snapshot is no longer needed");
         abort_transfer(all, s, now_ms, RETRY_MS);

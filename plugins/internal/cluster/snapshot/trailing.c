@@ -23,19 +23,19 @@
 #define IDLE_FACTOR 16
 #define MOVED_BYTES_MAX (256u << 20) /* Size limit of the entries that move_uncommitted() copies. */
 
-static uint64_t trailing_bytes(const struct replica *r)
+static uint64_t trailing_bytes(const struct wal_node *w)
 {
-    uint64_t interval = LOAD_RELAXED(r->limits.interval_bytes);
+    uint64_t interval = LOAD_RELAXED(w->limits.interval_bytes);
 
-    if (r->settings.trailing_bytes != 0) return r->settings.trailing_bytes;
+    if (w->settings.trailing_bytes != 0) return w->settings.trailing_bytes;
     return interval != 0 && interval < TRAILING_BYTES ? interval : TRAILING_BYTES;
 }
 
-static uint64_t trailing_entries(const struct replica *r)
+static uint64_t trailing_entries(const struct wal_node *w)
 {
-    if (r->settings.trailing_entries != 0) return r->settings.trailing_entries;
+    if (w->settings.trailing_entries != 0) return w->settings.trailing_entries;
     return TRAILING_ENTRIES /
-           (replica_n_groups(r) < TRAILING_SHARES ? replica_n_groups(r) : TRAILING_SHARES);
+           (wal_node_n_groups(w) < TRAILING_SHARES ? wal_node_n_groups(w) : TRAILING_SHARES);
 }
 
 uint64_t trailing_position(struct group *group, struct snapshot_group *ret)
@@ -66,7 +66,7 @@ uint64_t trailing_position(struct group *group, struct snapshot_group *ret)
 static uint64_t first_within(const struct group *group, uint64_t low, uint64_t high, uint64_t bytes)
 {
     const struct entry_cache *cache = &group->member->cache;
-    uint64_t end = wal_position(group->replica->log), from = end > bytes ? end - bytes : 0;
+    uint64_t end = wal_position(group->wal_node->log), from = end > bytes ? end - bytes : 0;
 
     if (low < cache->first) low = cache->first;
     while (low < high) {
@@ -81,14 +81,14 @@ static uint64_t first_within(const struct group *group, uint64_t low, uint64_t h
 /* first_kept() returns the index of the oldest entry to retain after a snapshot up to `index`. */
 static uint64_t first_kept(const struct group *group, uint64_t index)
 {
-    const struct replica *r = group->replica;
+    const struct wal_node *w = group->wal_node;
     const struct entry_cache *cache = &group->member->cache;
-    uint64_t interval = LOAD_RELAXED(r->limits.interval_bytes), low, high = index + 1;
-    uint64_t needed = install_first_needed(r->cluster, group->index);
+    uint64_t interval = LOAD_RELAXED(w->limits.interval_bytes), low, high = index + 1;
+    uint64_t needed = install_first_needed(w->cluster, group->index);
 
     if (index < cache->first || index > cache->last) return index + 1;
-    low = high > trailing_entries(r) ? high - trailing_entries(r) : 1;
-    high = first_within(group, low, high, trailing_bytes(r));
+    low = high > trailing_entries(w) ? high - trailing_entries(w) : 1;
+    high = first_within(group, low, high, trailing_bytes(w));
     if (needed < high)
         high = first_within(group, needed, high,
                             interval != 0 ? BOUND_INTERVALS * interval : UINT64_MAX);
@@ -99,18 +99,18 @@ static uint64_t first_kept(const struct group *group, uint64_t index)
 /* propose_noop() keeps an idle group from holding back the release of the WAL (see IDLE_FACTOR). */
 static void propose_noop(struct group *group, uint64_t index)
 {
-    const struct replica *r = group->replica;
+    const struct wal_node *w = group->wal_node;
     struct entry_cache *cache = &group->member->cache;
     uint64_t idle;
 
     if (cache->first > cache->last || cache->last > index) return;
-    idle = wal_position(r->log) - entry_cache_at(cache, cache->first)->position;
-    if (idle < trailing_bytes(r)) return;
+    idle = wal_position(w->log) - entry_cache_at(cache, cache->first)->position;
+    if (idle < trailing_bytes(w)) return;
     if (member_leads(group)) {
         if (member_request_barrier(group, slice_of(NULL, 0)) == 0) return;
         member_advance(NULL, group);
-        wal_sync_soon(r->log);
-    } else if (idle > IDLE_FACTOR * trailing_bytes(r)) {
+        wal_sync_soon(w->log);
+    } else if (idle > IDLE_FACTOR * trailing_bytes(w)) {
         entry_cache_release(cache, index + 1);
     }
 }
@@ -120,7 +120,7 @@ static void propose_noop(struct group *group, uint64_t index)
 static void append_again(struct group *group, uint64_t first, size_t n, struct wal_frame *frames)
 {
     struct entry_cache *cache = &group->member->cache;
-    struct wal *log = group->replica->log;
+    struct wal *log = group->wal_node->log;
     char *copy = (char *)(frames + n);
     struct error error;
 
@@ -153,21 +153,21 @@ static void append_again(struct group *group, uint64_t first, size_t n, struct w
  * other groups write after them. After a failure, the next snapshot tries again. */
 static void move_uncommitted(struct group *group)
 {
-    const struct replica *r = group->replica;
+    const struct wal_node *w = group->wal_node;
     const struct entry_cache *cache = &group->member->cache;
-    uint64_t interval = LOAD_RELAXED(r->limits.interval_bytes), first = group->applied + 1;
+    uint64_t interval = LOAD_RELAXED(w->limits.interval_bytes), first = group->applied + 1;
     uint64_t bytes = 0;
     bool has_uncommitted =
         group->commit < first && group->member->hinted < first && entry_cache_has(cache, first);
 
-    if (interval == 0 || !has_uncommitted || !wal_accepts(r->log)) return;
-    uint64_t age = wal_position(r->log) - entry_cache_at(cache, first)->position;
+    if (interval == 0 || !has_uncommitted || !wal_accepts(w->log)) return;
+    uint64_t age = wal_position(w->log) - entry_cache_at(cache, first)->position;
     size_t n = cache->last + 1 - first;
 
     for (size_t i = 0; i < n; i++)
         bytes += sizeof(struct wal_frame) + entry_cache_at(cache, first + i)->bytes;
     /* Moves must make up only a small part of the WAL, even if all groups need them. */
-    if (age < interval || age / (2 * replica_n_groups(r)) < bytes ||
+    if (age < interval || age / (2 * wal_node_n_groups(w)) < bytes ||
         bytes > headroom_part(3, MEM_LARGE_BYTES, MOVED_BYTES_MAX))
         return;
     struct wal_frame *frames = mem_alloc(MEM_LOG, bytes);
@@ -185,7 +185,7 @@ int trailing_trim(struct group *group, const struct snapshot_group *g, struct er
     if (m != NULL) STORE_RELAXED(m->split.is_unsaved, false);
     if (m == NULL || group->raft == NULL || g->index == 0) return 0;
     if (member_installing(m)) {
-        install_snapshot_done(group->replica->cluster, group, g->index);
+        install_snapshot_done(group->wal_node->cluster, group, g->index);
         return 0;
     }
     /* Report the durable entries first, because the Raft engine ignores a snapshot beyond them. */

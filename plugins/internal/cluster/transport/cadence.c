@@ -15,7 +15,7 @@
 
 uint64_t cadence_next_ms(const struct cluster *c, uint64_t after_ms, uint64_t interval_ms)
 {
-    return raft_next_beat_ms(c->replica->self, after_ms, interval_ms);
+    return raft_next_beat_ms(c->wal_node->self, after_ms, interval_ms);
 }
 
 uint64_t cadence_idle_ms(const struct cluster *c)

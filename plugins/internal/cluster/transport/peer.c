@@ -119,7 +119,7 @@ void peer_set_link(struct peer *peer, enum peer_link link)
 
 bool node_is_present(struct cluster *c, uint64_t id)
 {
-    return id == c->replica->self || peer_is_linked(peer_of_id(c, id));
+    return id == c->wal_node->self || peer_is_linked(peer_of_id(c, id));
 }
 
 bool peer_reachable(const struct peer *peer)
@@ -154,7 +154,7 @@ uint64_t leader_of(struct cluster *c, uint32_t group) { return leader_with_term(
 void leader_set(struct cluster *c, uint32_t group, uint64_t term, uint64_t id)
 {
     c->leaders[group] = (struct leader_hint){term, id};
-    if (group != replica_membership_id(c->replica))
+    if (group != wal_node_membership_id(c->wal_node))
         __atomic_fetch_add(&c->leaders_version, 1, __ATOMIC_SEQ_CST);
 }
 
@@ -206,12 +206,12 @@ enum disk_fault peer_disk_fault(const struct peer *peer)
 /* The count ignores which nodes hold which group, so it may report a fault that blocks none. */
 void peers_count_disk_faults(struct cluster *c)
 {
-    uint32_t n_faults = replica_disk_fault(c->replica) != DISK_FAULT_NONE, n_down = 0, n_nodes;
+    uint32_t n_faults = wal_node_disk_fault(c->wal_node) != DISK_FAULT_NONE, n_down = 0, n_nodes;
 
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
         n_faults += !c->peers[i].is_reader && peer_disk_fault(&c->peers[i]) != DISK_FAULT_NONE;
     if (n_faults == 0) {
-        STORE_RELAXED(c->replica->majority_at_fault, false);
+        STORE_RELAXED(c->wal_node->majority_at_fault, false);
         return;
     }
     pthread_mutex_lock(&c->lock);
@@ -221,12 +221,12 @@ void peers_count_disk_faults(struct cluster *c)
 
         if (c->members->all[i].labels.is_reader) continue;
         n_nodes++;
-        n_down += id != c->replica->self && !peer_reachable(peer_of_id(c, id));
+        n_down += id != c->wal_node->self && !peer_reachable(peer_of_id(c, id));
     }
     pthread_mutex_unlock(&c->lock);
     uint32_t n_voters = n_nodes < c->settings.replicas ? n_nodes : c->settings.replicas;
 
-    STORE_RELAXED(c->replica->majority_at_fault, 2 * (n_faults + n_down) >= n_voters);
+    STORE_RELAXED(c->wal_node->majority_at_fault, 2 * (n_faults + n_down) >= n_voters);
 }
 
 /* ---- broadcasts ------------------------------------------------------------------------------ */

@@ -69,7 +69,7 @@ struct peer {
     uint64_t members_sent_ms;
     struct peer_cadence cadence;
     uint64_t connected_ms, linked_ms, down_ms;
-    uint64_t epoch; /* Counter that distinguishes successive connections to the peer. */
+    uint64_t connection_id; /* Counter that distinguishes successive connections to the peer. */
     struct link_out *out;
     /* For each group, the log position that the peer had acknowledged when the connection began.
      * log_loss.c uses it. */
@@ -138,7 +138,7 @@ void peers_update_suspicion(struct cluster *c, uint64_t now_ms);
 /* peer_disk_fault() returns the state of a reachable peer's disk, and otherwise DISK_FAULT_NONE.
  * [any-thread] */
 enum disk_fault peer_disk_fault(const struct peer *peer);
-/* peers_count_disk_faults() updates replica.majority_at_fault. */
+/* peers_count_disk_faults() updates wal_node.majority_at_fault. */
 void peers_count_disk_faults(struct cluster *c);
 /* leader_set() replaces the last known leader of a group. The caller holds the cluster's lock. */
 void leader_set(struct cluster *c, uint32_t group, uint64_t term, uint64_t id);

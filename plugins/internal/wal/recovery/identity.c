@@ -25,7 +25,7 @@
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-static int identity_parse(struct replica *r, const char *path, char *text, struct error *error)
+static int identity_parse(struct wal_node *w, const char *path, char *text, struct error *error)
 {
     char uuid[33] = "", name[256] = "", *crc_line = strstr(text, "\ncrc ");
     unsigned groups = 0, version = 0, crc = 0;
@@ -41,43 +41,43 @@ static int identity_parse(struct replica *r, const char *path, char *text, struc
                &groups, name) < 3 ||
         version != NODE_FILE_VERSION;
 
-    if (has_unknown_format || !id_parse(uuid, r->uuid) || !group_count_is_valid(groups))
+    if (has_unknown_format || !id_parse(uuid, w->uuid) || !group_count_is_valid(groups))
         return error_set(error, LOOM_E_CORRUPT,
                          "invalid node file %s: offset 0: unknown format or invalid values", path);
-    if (groups > r->map.n_groups_max)
+    if (groups > w->map.n_groups_max)
         return error_set(error, LOOM_E_CONFIG,
                          "too few partitions for %s: the data has %u groups, so storage.partitions "
                          "must be set to at least that. It now allows %u groups",
-                         path, groups, r->map.n_groups_max);
+                         path, groups, w->map.n_groups_max);
     /* One group is the default, so in that case the operator probably configured nothing. */
-    if (groups != r->map.n_initial)
-        LOG_AT(r->map.n_initial == 1 ? LOOM_LOG_INFO : LOOM_LOG_WARN, "replica",
+    if (groups != w->map.n_initial)
+        LOG_AT(w->map.n_initial == 1 ? LOOM_LOG_INFO : LOOM_LOG_WARN, "wal",
                "cluster.groups ignored: data directory %s has %u groups, not the configured %u. "
                "The setting applies only to the first start",
-               r->dir, groups, r->map.n_initial);
-    if (strcmp(name, r->node_id) != 0)
+               w->dir, groups, w->map.n_initial);
+    if (strcmp(name, w->node_id) != 0)
         LOG_WARN(
-            "replica",
+            "wal",
             "node name mismatch: data directory %s was written by node '%s', but node.id is '%s'",
-            r->dir, name, r->node_id);
-    r->map.n_initial = groups;
+            w->dir, name, w->node_id);
+    w->map.n_initial = groups;
     return 0;
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-int identity_write(struct replica *r, uint32_t n_groups, struct error *error)
+int identity_write(struct wal_node *w, uint32_t n_groups, struct error *error)
 {
     char text[FILE_BYTES], uuid[ID_TEXT_BYTES];
     int n, rc;
 
-    id_text(r->uuid, uuid);
+    id_text(w->uuid, uuid);
     n = snprintf(text, sizeof text, "loomcache node %u\nuuid %s\ngroups %u\nname %.255s\n",
-                 NODE_FILE_VERSION, uuid, n_groups, r->node_id);
+                 NODE_FILE_VERSION, uuid, n_groups, w->node_id);
     n += snprintf(text + n, sizeof text - (size_t)n, "crc %08x\n", crc32c(0, text, (size_t)n));
-    rc = disk_replace(r->disk, r->dir, FILE_NAME, text, (size_t)n, NULL);
+    rc = disk_replace(w->disk, w->dir, FILE_NAME, text, (size_t)n, NULL);
     if (rc == 0) return 0;
-    return error_set(error, LOOM_E_IO, "cannot write node file %s/%s: %s", r->dir, FILE_NAME,
+    return error_set(error, LOOM_E_IO, "cannot write node file %s/%s: %s", w->dir, FILE_NAME,
                      strerror(-rc));
 }
 
@@ -85,7 +85,7 @@ int identity_write(struct replica *r, uint32_t n_groups, struct error *error)
 
 /* check_unsplit() refuses a snapshot that was copied from a member after a split. Its groups are
  * not in slot order, unlike those of a backup. */
-static int check_unsplit(const struct replica *r, const struct snapshot_found *found,
+static int check_unsplit(const struct wal_node *w, const struct snapshot_found *found,
                          struct error *error)
 {
     for (uint32_t i = 0; i < found->cut.n_groups; i++)
@@ -93,59 +93,59 @@ static int check_unsplit(const struct replica *r, const struct snapshot_found *f
             return error_set(error, LOOM_E_CORRUPT,
                              "cannot start from snapshot %s/%s alone: its groups have been split. "
                              "Copy the whole data directory, or restore a backup",
-                             r->dir, found->name);
+                             w->dir, found->name);
     return 0;
 }
 
-static int check_group_count(const struct replica *r, const struct snapshot_found *found,
+static int check_group_count(const struct wal_node *w, const struct snapshot_found *found,
                              uint32_t n, struct error *error)
 {
     if (!group_count_is_valid(n))
         return error_set(error, LOOM_E_CORRUPT,
                          "invalid snapshot %s/%s: it has %u groups, but the number must be a power "
                          "of two up to %u. Restore another backup",
-                         r->dir, found->name, n, REPLICA_GROUPS_MAX);
-    if (n > r->map.n_groups_max)
+                         w->dir, found->name, n, WAL_NODE_GROUPS_MAX);
+    if (n > w->map.n_groups_max)
         return error_set(error, LOOM_E_CONFIG,
                          "too few partitions for snapshot %s/%s: the data has %u groups, so "
                          "storage.partitions must be at least %u, but it allows only %u groups. "
                          "Set it, or use loomctl restore --groups",
-                         r->dir, found->name, n, n, r->map.n_groups_max);
+                         w->dir, found->name, n, n, w->map.n_groups_max);
     return 0;
 }
 
 /* groups_of_snapshot() takes the number of groups from the newest snapshot. A data directory that
  * was restored from a backup has snapshots but no node file yet. This check runs first, so that
  * nothing is written to a directory from which the node cannot start. */
-static int groups_of_snapshot(struct replica *r, struct error *error)
+static int groups_of_snapshot(struct wal_node *w, struct error *error)
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
     struct error why = {0};
     size_t n = 0;
-    int rc = snapshot_list(r->disk, r->dir, found, &n, unusable_snapshots_skip, &why, error);
+    int rc = snapshot_list(w->disk, w->dir, found, &n, unusable_snapshots_skip, &why, error);
 
     if (rc != 0) return rc;
-    if (n == 0) return unusable_snapshots_check(r->disk, r->dir, &why, error);
+    if (n == 0) return unusable_snapshots_check(w->disk, w->dir, &why, error);
     uint32_t n_from = found[0].cut.n_groups - (found[0].cut.membership_id != 0);
     struct regroup_request request = {0};
 
-    rc = check_unsplit(r, &found[0], error);
-    if (rc == 0 && n_from > 0) rc = regroup_requested(r, n_from, &request, error);
-    if (rc == 0) rc = check_group_count(r, &found[0], request.n_groups, error);
-    if (rc == 0) rc = regroup(r, found, n, n_from, &request, error);
-    if (rc == 0) r->map.n_initial = request.n_groups;
-    if (rc == 0) r->status.restored_ms = found[0].taken_ms;
+    rc = check_unsplit(w, &found[0], error);
+    if (rc == 0 && n_from > 0) rc = regroup_requested(w, n_from, &request, error);
+    if (rc == 0) rc = check_group_count(w, &found[0], request.n_groups, error);
+    if (rc == 0) rc = regroup(w, found, n, n_from, &request, error);
+    if (rc == 0) w->map.n_initial = request.n_groups;
+    if (rc == 0) w->status.restored_ms = found[0].taken_ms;
     for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);
     return rc;
 }
 
 /* check_no_wal() fails if the directory has WAL segments but no node file. The file must have been
  * lost, and under a new identity the WAL would appear to belong to another node. */
-static int check_no_wal(const struct replica *r, struct error *error)
+static int check_no_wal(const struct wal_node *w, struct error *error)
 {
     uint64_t *numbers = NULL;
     size_t n = 0;
-    int rc = segment_list(r->disk, r->dir, &numbers, &n, error);
+    int rc = segment_list(w->disk, w->dir, &numbers, &n, error);
 
     mem_free(MEM_LOG, numbers);
     if (rc != 0 || n == 0) return rc;
@@ -153,7 +153,7 @@ static int check_no_wal(const struct replica *r, struct error *error)
                      "missing node file %s/" FILE_NAME ": it identifies the owner of the WAL. "
                      "Restore it from a copy of this data directory, or restore a backup "
                      "into an empty directory",
-                     r->dir);
+                     w->dir);
 }
 
 /* warn_if_data_in_subdir() is a directory listing callback that warns if a subdirectory contains a
@@ -162,45 +162,45 @@ static int check_no_wal(const struct replica *r, struct error *error)
  * data. */
 static int warn_if_data_in_subdir(void *arg, const char *name)
 {
-    const struct replica *r = arg;
+    const struct wal_node *w = arg;
     char path[PATH_BYTES];
     int fd;
 
     if (strcmp(name, SET_ASIDE_DIR) == 0) return 0;
-    if (snprintf(path, sizeof path, "%s/%s/" FILE_NAME, r->dir, name) >= (int)sizeof path) return 0;
-    fd = r->disk->ops->open(r->disk, path, DISK_READ);
+    if (snprintf(path, sizeof path, "%s/%s/" FILE_NAME, w->dir, name) >= (int)sizeof path) return 0;
+    fd = w->disk->ops->open(w->disk, path, DISK_READ);
     if (fd < 0) return 0;
-    r->disk->ops->close(r->disk, fd);
-    LOG_WARN("replica",
+    w->disk->ops->close(w->disk, fd);
+    LOG_WARN("wal",
              "starting without data, but found a data directory at %s/%s. If this node should use "
              "it, change persistence.dir (now %s)",
-             r->dir, name, r->dir);
+             w->dir, name, w->dir);
     return 0;
 }
 
-int identity_open(struct replica *r, struct error *error)
+int identity_open(struct wal_node *w, struct error *error)
 {
     char path[PATH_BYTES], text[FILE_BYTES + 1];
-    ssize_t bytes = disk_read_file(r->disk, r->dir, FILE_NAME, text, FILE_BYTES);
+    ssize_t bytes = disk_read_file(w->disk, w->dir, FILE_NAME, text, FILE_BYTES);
     int rc;
 
-    snprintf(path, sizeof path, "%s/%s", r->dir, FILE_NAME);
+    snprintf(path, sizeof path, "%s/%s", w->dir, FILE_NAME);
     if (bytes == -ENOENT) {
-        rc = check_no_wal(r, error);
-        if (rc == 0) rc = groups_of_snapshot(r, error);
-        if (rc == 0) random_entropy(r->uuid, sizeof r->uuid);
-        if (rc == 0) rc = identity_write(r, r->map.n_initial, error);
-        if (rc == 0) r->disk->ops->list(r->disk, r->dir, warn_if_data_in_subdir, r);
+        rc = check_no_wal(w, error);
+        if (rc == 0) rc = groups_of_snapshot(w, error);
+        if (rc == 0) random_entropy(w->uuid, sizeof w->uuid);
+        if (rc == 0) rc = identity_write(w, w->map.n_initial, error);
+        if (rc == 0) w->disk->ops->list(w->disk, w->dir, warn_if_data_in_subdir, w);
     } else if (bytes < 0) {
         rc = error_set(error, LOOM_E_IO, "cannot read node file %s: %s", path,
                        strerror((int)-bytes));
     } else {
         text[bytes] = '\0';
-        rc = identity_parse(r, path, text, error);
+        rc = identity_parse(w, path, text, error);
     }
     if (rc != 0) return rc;
-    memcpy(&r->self, r->uuid, sizeof r->self);
+    memcpy(&w->self, w->uuid, sizeof w->self);
     /* Make the id non-zero, and positive even when it is printed as a signed number. */
-    r->self = (r->self >> 1) | 1;
+    w->self = (w->self >> 1) | 1;
     return 0;
 }

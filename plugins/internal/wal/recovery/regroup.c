@@ -13,7 +13,7 @@
 #include "plugins/internal/wal/state/node.h"
 
 struct regrouping {
-    const struct replica *r;
+    const struct wal_node *wal_node;
     const char *name; /* Name of the manifest, for error messages. */
     struct snapshot_writer *writer;
     uint32_t n_to;
@@ -21,18 +21,18 @@ struct regrouping {
     uint32_t first, end;
 };
 
-int regroup_requested(const struct replica *r, uint32_t n_from, struct regroup_request *ret,
+int regroup_requested(const struct wal_node *w, uint32_t n_from, struct regroup_request *ret,
                       struct error *error)
 {
     char text[96] = "";
-    ssize_t bytes = disk_read_file(r->disk, r->dir, REGROUP_FILE, text, sizeof text - 1);
+    ssize_t bytes = disk_read_file(w->disk, w->dir, REGROUP_FILE, text, sizeof text - 1);
     unsigned n = 0, evicts = 0;
 
     *ret = (struct regroup_request){.n_groups = n_from};
     if (bytes == -ENOENT) return 0;
     if (bytes < 0)
         return error_set(error, LOOM_E_IO, "cannot read restore file %s/" REGROUP_FILE ": %s",
-                         r->dir, strerror((int)-bytes));
+                         w->dir, strerror((int)-bytes));
     bool is_malformed = sscanf(text, REGROUP_FORMAT, &n, &evicts) != 2;
     bool has_invalid_groups = n != 0 && !group_count_is_valid(n);
 
@@ -40,7 +40,7 @@ int regroup_requested(const struct replica *r, uint32_t n_from, struct regroup_r
         return error_set(error, LOOM_E_CORRUPT,
                          "invalid restore file %s/" REGROUP_FILE ": expected a number of groups "
                          "that is a power of two up to %u. Restore the backup again",
-                         r->dir, REPLICA_GROUPS_MAX);
+                         w->dir, WAL_NODE_GROUPS_MAX);
     if (n != 0) ret->n_groups = n;
     ret->may_evict = evicts != 0;
     return 0;
@@ -81,7 +81,7 @@ static int regroup_block(void *arg, uint16_t group, struct loom_slice records, u
 
         if (record.missing_type.len != 0) {
             missing_type_error(record.missing_type, record.missing_version, error);
-            return error_wrap(error, "cannot load snapshot %.120s/%s", g->r->dir, g->name);
+            return error_wrap(error, "cannot load snapshot %.120s/%s", g->wal_node->dir, g->name);
         }
         if (why != NULL)
             return error_set(error, LOOM_E_CORRUPT, "invalid snapshot record in %s, group %u: %s",
@@ -92,7 +92,7 @@ static int regroup_block(void *arg, uint16_t group, struct loom_slice records, u
             rc = regroup_section(g, whole, section, error);
             continue;
         }
-        store_key_make(g->r->store, record.key, record.db, &key);
+        store_key_make(g->wal_node->store, record.key, record.db, &key);
         rc =
             snapshot_add(g->writer, (uint16_t)(key.slot / (HASH_SLOTS / g->n_to)), whole, 1, error);
     }
@@ -117,19 +117,19 @@ static int regroup_files(struct regrouping *g, const struct snapshot_found *foun
         g->first = g->end;
         if (has_records(found, i)) g->end = (next * g->n_to + n_from - 1) / n_from;
         for (uint32_t k = i; rc == 0 && k < next; k++)
-            rc = snapshot_load(g->r->disk, g->r->dir, found, found->cut.groups[k].group,
-                               regroup_block, g, error);
+            rc = snapshot_load(g->wal_node->disk, g->wal_node->dir, found,
+                               found->cut.groups[k].group, regroup_block, g, error);
     }
     return rc;
 }
 
-static int regroup_write(const struct replica *r, const struct snapshot_found *found,
+static int regroup_write(const struct wal_node *w, const struct snapshot_found *found,
                          uint32_t n_from, const struct regroup_request *request,
                          struct error *error)
 {
     const uint32_t n_to = request->n_groups;
-    struct regrouping g = {.r = r, .name = found->name, .n_to = n_to};
-    struct snapshot_group groups[REPLICA_GROUPS_MAX];
+    struct regrouping g = {.wal_node = w, .name = found->name, .n_to = n_to};
+    struct snapshot_group groups[WAL_NODE_GROUPS_MAX];
     const struct snapshot_group *model = found->cut.groups;
     struct snapshot_cut cut = {.sequence = found->cut.sequence + 1,
                                .position = found->cut.position,
@@ -148,7 +148,7 @@ static int regroup_write(const struct replica *r, const struct snapshot_found *f
                                             .config = model->config,
                                             .current_term = model->current_term};
     memcpy(cut.node_uuid, found->cut.node_uuid, sizeof cut.node_uuid);
-    int rc = snapshot_begin(r->disk, r->dir, &cut, &g.writer, error);
+    int rc = snapshot_begin(w->disk, w->dir, &cut, &g.writer, error);
 
     if (rc != 0) return rc;
     rc = regroup_files(&g, found, n_from, error);
@@ -157,33 +157,33 @@ static int regroup_write(const struct replica *r, const struct snapshot_found *f
     return rc;
 }
 
-int regroup(const struct replica *r, const struct snapshot_found *found, size_t n_found,
+int regroup(const struct wal_node *w, const struct snapshot_found *found, size_t n_found,
             uint32_t n_from, const struct regroup_request *request, struct error *error)
 {
     int rc = 0;
 
     if (n_from > 1 || request->n_groups > 1) {
-        LOG_INFO("replica",
+        LOG_INFO("wal",
                  "rewriting the restored snapshot: %" PRIu64 " records, from %u to %u groups",
                  found->totals.n_records, n_from, request->n_groups);
-        rc = regroup_write(r, found, n_from, request, error);
+        rc = regroup_write(w, found, n_from, request, error);
         if (rc == LOOM_E_CONFIG) return rc;
         if (rc == LOOM_E_CORRUPT)
             return error_wrap(error, "damaged data directory, restore a backup into an empty one");
         if (rc != 0) return error_wrap(error, "cannot rewrite the restored snapshot");
         for (size_t i = 0; rc == 0 && i < n_found; i++)
-            rc = snapshot_delete(r->disk, r->dir, &found[i]);
+            rc = snapshot_delete(w->disk, w->dir, &found[i]);
     }
     if (rc != 0)
-        return error_set(error, rc, "cannot delete the restored snapshot in %s: %s", r->dir,
+        return error_set(error, rc, "cannot delete the restored snapshot in %s: %s", w->dir,
                          error_name(rc));
     return 0;
 }
 
-void regroup_forget(const struct replica *r)
+void regroup_forget(const struct wal_node *w)
 {
     char path[PATH_MAX];
 
-    snprintf(path, sizeof path, "%s/" REGROUP_FILE, r->dir);
-    (void)r->disk->ops->unlink(r->disk, path);
+    snprintf(path, sizeof path, "%s/" REGROUP_FILE, w->dir);
+    (void)w->disk->ops->unlink(w->disk, path);
 }

@@ -9,18 +9,18 @@
  *   groups 16              0 means as many as the backup has
  *   evict 0                1 allows the node to evict the keys that do not fit (fit.h)
  *
- * Thread: the thread that opens the replica. */
+ * Thread: the thread that opens the WAL node. */
 #ifndef PLUGINS_INTERNAL_WAL_RECOVERY_REGROUP_H
 #define PLUGINS_INTERNAL_WAL_RECOVERY_REGROUP_H
 
-#include "plugins/internal/wal/replica.h"
+#include "plugins/internal/wal/wal_node.h"
 
 #define REGROUP_FILE "restore"
 #define REGROUP_FORMAT "loomcache restore 1\ngroups %u\nevict %u\n"
 
 static inline bool group_count_is_valid(uint32_t n)
 {
-    return n > 0 && n <= REPLICA_GROUPS_MAX && (n & (n - 1)) == 0;
+    return n > 0 && n <= WAL_NODE_GROUPS_MAX && (n & (n - 1)) == 0;
 }
 
 struct regroup_request {
@@ -30,16 +30,16 @@ struct regroup_request {
 
 /* regroup_requested() reads the request. Without one, *ret asks for all keys in n_from groups.
  * Errors: LOOM_E_CORRUPT, LOOM_E_IO. */
-int regroup_requested(const struct replica *r, uint32_t n_from, struct regroup_request *ret,
+int regroup_requested(const struct wal_node *w, uint32_t n_from, struct regroup_request *ret,
                       struct error *error);
 /* regroup() replaces the n_found snapshots in `found` with a copy of the first, which has n_from
  * data groups. The copy has no membership group. The old files are
  * deleted last, so the function can be repeated after a crash.
  * Errors: those of snapshot_load() and snapshot_commit().
  * Cost: one pass over the data, and disk space for a second snapshot. */
-int regroup(const struct replica *r, const struct snapshot_found *found, size_t n_found,
+int regroup(const struct wal_node *w, const struct snapshot_found *found, size_t n_found,
             uint32_t n_from, const struct regroup_request *request, struct error *error);
 /* regroup_forget() deletes the request, once the node has started. */
-void regroup_forget(const struct replica *r);
+void regroup_forget(const struct wal_node *w);
 
 #endif

@@ -52,49 +52,49 @@ static int move_file(void *arg, const char *name)
 
 /* visit_files() creates the subdirectory, and calls visit() for each file of one of the two
  * directories. It returns 0 or a negative errno. */
-static int visit_files(const struct replica *r, bool are_aside, int (*visit)(void *, const char *))
+static int visit_files(const struct wal_node *w, bool are_aside, int (*visit)(void *, const char *))
 {
-    struct move m = {.disk = r->disk, .dir = r->dir};
-    int rc = join_path(m.aside, r->dir, SET_ASIDE_DIR);
+    struct move m = {.disk = w->disk, .dir = w->dir};
+    int rc = join_path(m.aside, w->dir, SET_ASIDE_DIR);
 
-    if (rc == 0) rc = r->disk->ops->make_dir(r->disk, m.aside);
-    if (rc == 0) rc = r->disk->ops->list(r->disk, are_aside ? m.aside : r->dir, visit, &m);
+    if (rc == 0) rc = w->disk->ops->make_dir(w->disk, m.aside);
+    if (rc == 0) rc = w->disk->ops->list(w->disk, are_aside ? m.aside : w->dir, visit, &m);
     if (rc == 0) rc = m.rc;
-    if (rc == 0) rc = r->disk->ops->sync_dir(r->disk, m.aside);
-    return rc == 0 ? r->disk->ops->sync_dir(r->disk, r->dir) : rc;
+    if (rc == 0) rc = w->disk->ops->sync_dir(w->disk, m.aside);
+    return rc == 0 ? w->disk->ops->sync_dir(w->disk, w->dir) : rc;
 }
 
-static int set_aside_failed(const struct replica *r, int rc, struct error *error)
+static int set_aside_failed(const struct wal_node *w, int rc, struct error *error)
 {
     return error_set(error, LOOM_E_IO,
                      "cannot move the files of %s to its subdirectory " SET_ASIDE_DIR
                      ": %s. Empty the data directory, and start the node again",
-                     r->dir, strerror(-rc));
+                     w->dir, strerror(-rc));
 }
 
-int set_aside_request(const struct replica *r, struct error *error)
+int set_aside_request(const struct wal_node *w, struct error *error)
 {
-    int rc = visit_files(r, true, delete_file);
+    int rc = visit_files(w, true, delete_file);
 
-    if (rc == 0) rc = disk_replace(r->disk, r->dir, REQUEST_FILE, "1\n", 2, NULL);
-    return rc == 0 ? 0 : set_aside_failed(r, rc, error);
+    if (rc == 0) rc = disk_replace(w->disk, w->dir, REQUEST_FILE, "1\n", 2, NULL);
+    return rc == 0 ? 0 : set_aside_failed(w, rc, error);
 }
 
-int set_aside_if_requested(const struct replica *r, struct error *error)
+int set_aside_if_requested(const struct wal_node *w, struct error *error)
 {
     char path[PATH_BYTES], version;
-    ssize_t bytes = disk_read_file(r->disk, r->dir, REQUEST_FILE, &version, 1);
+    ssize_t bytes = disk_read_file(w->disk, w->dir, REQUEST_FILE, &version, 1);
 
     if (bytes == -ENOENT) return 0;
-    int rc = bytes < 0 ? (int)bytes : visit_files(r, false, move_file);
+    int rc = bytes < 0 ? (int)bytes : visit_files(w, false, move_file);
 
-    if (rc == 0) rc = join_path(path, r->dir, REQUEST_FILE);
-    if (rc == 0) rc = r->disk->ops->unlink(r->disk, path);
-    if (rc == 0) rc = r->disk->ops->sync_dir(r->disk, r->dir);
-    if (rc != 0) return set_aside_failed(r, rc, error);
-    LOG_WARN("replica",
+    if (rc == 0) rc = join_path(path, w->dir, REQUEST_FILE);
+    if (rc == 0) rc = w->disk->ops->unlink(w->disk, path);
+    if (rc == 0) rc = w->disk->ops->sync_dir(w->disk, w->dir);
+    if (rc != 0) return set_aside_failed(w, rc, error);
+    LOG_WARN("wal",
              "starting as a new node: the previous data is in %s/" SET_ASIDE_DIR
              ". Keep that directory until loomctl doctor reports no problem",
-             r->dir);
+             w->dir);
     return 0;
 }

@@ -12,9 +12,9 @@
 
 /* set_aside_request() deletes the files of an earlier request, and records the new request. The
  * caller must then end the process. It returns 0 or LOOM_E_IO. [any-thread] */
-int set_aside_request(const struct replica *r, struct error *error);
+int set_aside_request(const struct wal_node *w, struct error *error);
 /* set_aside_if_requested() moves the files if that was requested. The caller has locked the data
  * directory, and has not read it yet. It returns 0 or LOOM_E_IO. [init] */
-int set_aside_if_requested(const struct replica *r, struct error *error);
+int set_aside_if_requested(const struct wal_node *w, struct error *error);
 
 #endif

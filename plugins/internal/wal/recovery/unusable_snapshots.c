@@ -29,7 +29,7 @@ static int io_error(struct error *error, const char *path, const char *action, i
 
 void unusable_snapshots_skip(void *why, const char *reason)
 {
-    LOG_WARN("replica", "invalid snapshot skipped: %s", reason);
+    LOG_WARN("wal", "invalid snapshot skipped: %s", reason);
     if (((struct error *)why)->text[0] == '\0') error_set(why, LOOM_E_CORRUPT, "%s", reason);
 }
 

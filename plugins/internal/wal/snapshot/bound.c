@@ -15,12 +15,12 @@ static uint64_t smaller(uint64_t a, uint64_t b) { return a < b ? a : b; }
 static uint64_t larger(uint64_t a, uint64_t b) { return a > b ? a : b; }
 static uint64_t minus(uint64_t a, uint64_t b) { return a > b ? a - b : 0; }
 
-void bound_resize(struct replica *r, uint64_t snapshot_bytes)
+void bound_resize(struct wal_node *w, uint64_t snapshot_bytes)
 {
-    const struct replica_settings *s = &r->settings;
+    const struct wal_node_settings *s = &w->settings;
 
     if (s->snapshot_wal_bytes == 0) return;
-    uint64_t space = minus(wal_space_bytes(r->log),
+    uint64_t space = minus(wal_space_bytes(w->log),
                            snapshot_bytes + s->reserve_bytes + EXTRA_SEGMENTS * s->segment_bytes);
     /* Half of the space is left for a copy of the directory, unless the snapshots would then write
      * more than the WAL. */
@@ -30,47 +30,48 @@ void bound_resize(struct replica *r, uint64_t snapshot_bytes)
 
     /* On a disk that is too small, more snapshots than this would only keep the node busy. */
     interval = larger(interval, larger(INTERVAL_MIN_BYTES, snapshot_bytes / 8));
-    STORE_RELAXED(r->limits.interval_bytes, interval);
-    wal_set_retention(r->log, BOUND_INTERVALS * interval, minus(space, PEAK_INTERVALS * interval));
+    STORE_RELAXED(w->limits.interval_bytes, interval);
+    wal_set_retention(w->log, BOUND_INTERVALS * interval, minus(space, PEAK_INTERVALS * interval));
 }
 
-void bound_wake_writers(struct replica *r)
+void bound_wake_writers(struct wal_node *w)
 {
-    uint32_t n = __atomic_load_n(&r->n_queues, __ATOMIC_ACQUIRE);
+    uint32_t n = __atomic_load_n(&w->n_queues, __ATOMIC_ACQUIRE);
 
-    for (uint32_t i = 0; i < n; i++) submit_queue_wake(r->queues[i]);
+    for (uint32_t i = 0; i < n; i++) submit_queue_wake(w->queues[i]);
 }
 
 /* first_counted() returns the position from which the WAL counts towards the bound. Entries that
  * are kept for other members count for at most one interval, because a snapshot may be unable to
  * release them. */
-static uint64_t first_counted(const struct bound *bound, const struct replica *r, uint64_t interval)
+static uint64_t first_counted(const struct bound *bound, const struct wal_node *w,
+                              uint64_t interval)
 {
-    return smaller(bound->older, larger(wal_released(r->log), minus(bound->older, interval)));
+    return smaller(bound->older, larger(wal_released(w->log), minus(bound->older, interval)));
 }
 
 /* is_stuck() returns true if writes have been waiting at the same limit for too long. */
-static bool is_stuck(struct bound *bound, const struct replica *r, uint64_t limit, uint64_t now_ms)
+static bool is_stuck(struct bound *bound, const struct wal_node *w, uint64_t limit, uint64_t now_ms)
 {
-    if (wal_position(r->log) <= limit) limit = 0;
+    if (wal_position(w->log) <= limit) limit = 0;
     if (limit != bound->waiting_at) bound->waiting_since_ms = now_ms;
     bound->waiting_at = limit;
     if (limit == 0 || now_ms < bound->waiting_since_ms + BOUND_STUCK_MS) return false;
-    if (LOAD_RELAXED(r->limits.writes_until) != UINT64_MAX)
-        LOG_WARN("replica",
+    if (LOAD_RELAXED(w->limits.writes_until) != UINT64_MAX)
+        LOG_WARN("wal",
                  "snapshot makes no progress: writes have waited %u ms for it and now continue, so "
                  "the WAL grows beyond its bound. Check the disk of %s",
-                 BOUND_STUCK_MS, r->dir);
+                 BOUND_STUCK_MS, w->dir);
     return true;
 }
 
-void bound_publish(struct bound *bound, struct replica *r, enum bound_mode mode, uint64_t now_ms)
+void bound_publish(struct bound *bound, struct wal_node *w, enum bound_mode mode, uint64_t now_ms)
 {
-    uint64_t interval = LOAD_RELAXED(r->limits.interval_bytes);
-    uint64_t limit = first_counted(bound, r, interval) + BOUND_INTERVALS * interval;
+    uint64_t interval = LOAD_RELAXED(w->limits.interval_bytes);
+    uint64_t limit = first_counted(bound, w, interval) + BOUND_INTERVALS * interval;
     uint64_t due = smaller(bound->newest + interval, limit - interval), writes = limit;
     uint64_t hurry = limit - interval, entries;
-    bool waited = replica_writes_wait(r);
+    bool waited = wal_node_writes_wait(w);
 
     if (mode == BOUND_SNAPSHOT) {
         limit = larger(limit, bound->running + interval / 4);
@@ -78,12 +79,12 @@ void bound_publish(struct bound *bound, struct replica *r, enum bound_mode mode,
     }
     entries = limit + interval / 2;
     if (mode == BOUND_OFF || interval == 0) due = hurry = writes = entries = UINT64_MAX;
-    if (is_stuck(bound, r, writes, now_ms)) writes = entries = UINT64_MAX;
-    STORE_RELAXED(r->limits.snapshot_at, mode == BOUND_IDLE ? due : UINT64_MAX);
-    STORE_RELAXED(r->limits.hurry_at, hurry);
-    STORE_RELAXED(r->limits.writes_until, writes);
-    STORE_RELAXED(r->limits.entries_until, entries);
+    if (is_stuck(bound, w, writes, now_ms)) writes = entries = UINT64_MAX;
+    STORE_RELAXED(w->limits.snapshot_at, mode == BOUND_IDLE ? due : UINT64_MAX);
+    STORE_RELAXED(w->limits.hurry_at, hurry);
+    STORE_RELAXED(w->limits.writes_until, writes);
+    STORE_RELAXED(w->limits.entries_until, entries);
     if (!waited) return;
-    METRIC_ADD(r->limits.n_waits, 1);
-    if (!replica_writes_wait(r)) bound_wake_writers(r);
+    METRIC_ADD(w->limits.n_waits, 1);
+    if (!wal_node_writes_wait(w)) bound_wake_writers(w);
 }

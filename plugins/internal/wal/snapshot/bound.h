@@ -41,10 +41,10 @@ enum bound_mode {
 
 /* bound_resize() computes the interval from the size of the last snapshot and from the disk space.
  * Do not call it during a snapshot, whose unfinished files would count as missing space. */
-void bound_resize(struct replica *r, uint64_t snapshot_bytes);
+void bound_resize(struct wal_node *w, uint64_t snapshot_bytes);
 /* bound_publish() updates r->limits, and wakes the submit queues if waiting writes may proceed.
  * now_ms is a monotonic time. */
-void bound_publish(struct bound *bound, struct replica *r, enum bound_mode mode, uint64_t now_ms);
-void bound_wake_writers(struct replica *r); /* Any thread may call this without a lock. */
+void bound_publish(struct bound *bound, struct wal_node *w, enum bound_mode mode, uint64_t now_ms);
+void bound_wake_writers(struct wal_node *w); /* Any thread may call this without a lock. */
 
 #endif

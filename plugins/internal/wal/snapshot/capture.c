@@ -34,7 +34,7 @@ void capture_free(struct capture *t)
 {
     mem_free(MEM_OTHER, t->configs);
     t->configs = NULL;
-    DATA_GROUPS_EACH (i, t->r) drop_sections(t, i);
+    DATA_GROUPS_EACH (i, t->wal_node) drop_sections(t, i);
     checkpoint_records_free(&t->membership);
     checkpoint_records_free(&t->records);
     salvage_clear(&t->salvage);
@@ -44,7 +44,7 @@ void capture_free(struct capture *t)
  * group's lock. */
 static int record_group(struct capture *t, struct group *group, struct snapshot_group *g)
 {
-    uint64_t position = t->r->sequencer->position(group, g);
+    uint64_t position = t->wal_node->sequencer->position(group, g);
     char *copy = t->configs + (size_t)(g - t->groups) * CONFIG_BYTES;
 
     if (position < t->cut.position) t->cut.position = position;
@@ -55,24 +55,24 @@ static int record_group(struct capture *t, struct group *group, struct snapshot_
 
 static int record_positions(struct capture *t, bool *ret_loading)
 {
-    struct replica *r = t->r;
+    struct wal_node *w = t->wal_node;
     int rc = 0;
 
-    t->cut.position = wal_position(r->log);
-    for (uint32_t i = 0; i < store_n_partitions(r->store); i++)
-        t->holders[i] = group_of_partition(r, i)->index;
+    t->cut.position = wal_position(w->log);
+    for (uint32_t i = 0; i < store_n_partitions(w->store); i++)
+        t->holders[i] = group_of_partition(w, i)->index;
     for (uint32_t k = 0; k < t->cut.n_groups && rc == 0; k++) {
         uint32_t i = t->groups[k].group;
-        struct group *group = &r->groups[i];
+        struct group *group = &w->groups[i];
 
-        if (r->cluster != NULL && r->sequencer->section->group_is_loading(group))
+        if (w->cluster != NULL && w->sequencer->section->group_is_loading(group))
             *ret_loading = true;
         /* The group may have given up its keys since the snapshot was requested. */
         rc = group->lacks_keys ? LOOM_E_CANCELLED : record_group(t, group, &t->groups[k]);
         if (group_timestamp(group, 0) > t->cut.timestamp_ms)
             t->cut.timestamp_ms = group_timestamp(group, 0);
         t->n_entries[i] = group->n_entries;
-        if (i == replica_membership_id(r)) continue;
+        if (i == wal_node_membership_id(w)) continue;
         /* Free the copies left by an earlier attempt that started no checkpoint. */
         drop_sections(t, i);
         dedup_copy(&group->dedup, &t->dedup[i]);
@@ -81,8 +81,8 @@ static int record_positions(struct capture *t, bool *ret_loading)
         if (rc == 0) rc = replies_copy(&group->replies, &t->replies[i]);
     }
     t->membership.bytes = t->membership.n = 0;
-    if (rc == 0 && r->cluster != NULL && t->groups[replica_membership_id(r)].index != 0)
-        rc = r->sequencer->section->capture(r->cluster, &t->membership, NULL);
+    if (rc == 0 && w->cluster != NULL && t->groups[wal_node_membership_id(w)].index != 0)
+        rc = w->sequencer->section->capture(w->cluster, &t->membership, NULL);
     return rc;
 }
 
@@ -90,13 +90,13 @@ static int record_positions(struct capture *t, bool *ret_loading)
  * caller is the group's worker. */
 static bool settle_group(struct group *group, uint64_t until_ms)
 {
-    const struct replica *r = group->replica;
+    const struct wal_node *w = group->wal_node;
 
     for (;; nanosleep(&(struct timespec){.tv_nsec = SETTLE_POLL_NS}, NULL)) {
-        bool is_last = r->settings.inline_snapshots || clock_boot_ms() >= until_ms;
+        bool is_last = w->settings.inline_snapshots || clock_boot_ms() >= until_ms;
 
         stall_lock(&group->lock);
-        bool is_settled = r->sequencer->settle(group, is_last);
+        bool is_settled = w->sequencer->settle(group, is_last);
 
         pthread_mutex_unlock(&group->lock);
         if (is_settled || is_last) return is_settled;
@@ -108,19 +108,19 @@ static bool settle_group(struct group *group, uint64_t until_ms)
  * released in any case. */
 static bool pause_groups(struct capture *t)
 {
-    struct replica *r = t->r;
+    struct wal_node *w = t->wal_node;
     bool is_paused = true;
 
     t->timeout_ms = 2 * t->timeout_ms + TIMEOUT_MS;
     if (t->timeout_ms > TIMEOUT_MAX_MS) t->timeout_ms = TIMEOUT_MAX_MS;
-    for (uint32_t i = 0; is_paused && i < replica_n_ids(r); i++) {
-        struct group *group = &r->groups[i];
+    for (uint32_t i = 0; is_paused && i < wal_node_n_ids(w); i++) {
+        struct group *group = &w->groups[i];
 
         if (is_held(group)) {
             stall_lock(&group->lock);
             is_paused = worker_acquire(group, t->timeout_ms);
             pthread_mutex_unlock(&group->lock);
-        } else if (r->cluster == NULL || i != replica_membership_id(r)) {
+        } else if (w->cluster == NULL || i != wal_node_membership_id(w)) {
             continue;
         }
         if (is_paused) t->groups[t->cut.n_groups++].group = group->index;
@@ -128,36 +128,36 @@ static bool pause_groups(struct capture *t)
     uint64_t until_ms = clock_boot_ms() + TIMEOUT_MS;
 
     for (uint32_t k = 0; is_paused && k < t->cut.n_groups; k++)
-        if (is_held(&r->groups[t->groups[k].group]))
-            is_paused = settle_group(&r->groups[t->groups[k].group], until_ms);
+        if (is_held(&w->groups[t->groups[k].group]))
+            is_paused = settle_group(&w->groups[t->groups[k].group], until_ms);
     return is_paused;
 }
 
 int capture_begin(struct capture *t, bool *ret_loading, struct error *error)
 {
-    struct replica *r = t->r;
+    struct wal_node *w = t->wal_node;
     int rc = 0;
 
     if (t->configs == NULL) {
-        uint32_t n_max = r->cluster != NULL ? replica_ids_max(r) : r->map.n_initial;
+        uint32_t n_max = w->cluster != NULL ? wal_node_ids_max(w) : w->map.n_initial;
 
         t->configs = mem_alloc(MEM_OTHER, n_max * (size_t)CONFIG_BYTES);
         if (t->configs == NULL) rc = LOOM_E_NOMEM;
     }
-    t->cut = (struct snapshot_cut){.sequence = r->sequence + 1, .groups = t->groups};
-    if (r->cluster != NULL) t->cut.membership_id = (uint16_t)replica_membership_id(r);
-    memcpy(t->cut.node_uuid, r->uuid, sizeof r->uuid);
+    t->cut = (struct snapshot_cut){.sequence = w->sequence + 1, .groups = t->groups};
+    if (w->cluster != NULL) t->cut.membership_id = (uint16_t)wal_node_membership_id(w);
+    memcpy(t->cut.node_uuid, w->uuid, sizeof w->uuid);
     *ret_loading = !pause_groups(t);
     uint32_t n = t->cut.n_groups;
     uint64_t cpu_ns = clock_thread_ns(), start_ns = clock_monotonic_ns();
 
-    for (uint32_t k = 0; k < n; k++) stall_lock(&r->groups[t->groups[k].group].lock);
+    for (uint32_t k = 0; k < n; k++) stall_lock(&w->groups[t->groups[k].group].lock);
     if (rc == 0 && !*ret_loading) rc = record_positions(t, ret_loading);
-    for (uint32_t k = n; k > 0; k--) pthread_mutex_unlock(&r->groups[t->groups[k - 1].group].lock);
+    for (uint32_t k = n; k > 0; k--) pthread_mutex_unlock(&w->groups[t->groups[k - 1].group].lock);
     /* The data still match these positions, because this thread is the worker of every group. */
-    if (rc == 0 && !*ret_loading) rc = checkpoint_begin(r->store);
+    if (rc == 0 && !*ret_loading) rc = checkpoint_begin(w->store);
     for (uint32_t k = 0; k < n; k++) {
-        struct group *group = &r->groups[t->groups[k].group];
+        struct group *group = &w->groups[t->groups[k].group];
 
         if (!is_held(group)) continue;
         stall_lock(&group->lock);
@@ -215,7 +215,7 @@ int capture_write_sections(struct capture *t, struct error *error)
 {
     int rc = 0;
 
-    DATA_GROUPS_EACH (i, t->r) {
+    DATA_GROUPS_EACH (i, t->wal_node) {
         char head[DEDUP_HEAD_BYTES];
         struct loom_slice body;
 
@@ -234,32 +234,32 @@ int capture_write_sections(struct capture *t, struct error *error)
 
 void capture_notify_groups(struct capture *t)
 {
-    struct replica *r = t->r;
+    struct wal_node *w = t->wal_node;
 
     for (const struct snapshot_group *g = t->groups; g < t->groups + t->cut.n_groups; g++) {
         uint32_t i = g->group;
-        struct group *group = &r->groups[i];
+        struct group *group = &w->groups[i];
         struct error error;
         int rc;
 
         stall_lock(&group->lock);
         METRIC_ADD(group->n_entries, 0 - t->n_entries[i]);
-        __atomic_fetch_sub(&r->entries_since_snapshot, t->n_entries[i], __ATOMIC_RELAXED);
-        rc = r->sequencer->checkpointed(group, g, &error);
+        __atomic_fetch_sub(&w->entries_since_snapshot, t->n_entries[i], __ATOMIC_RELAXED);
+        rc = w->sequencer->checkpointed(group, g, &error);
         pthread_mutex_unlock(&group->lock);
-        if (rc != 0) replica_broken(r, &error);
+        if (rc != 0) wal_node_broken(w, &error);
     }
 }
 
-uint64_t capture_wal_needed(struct replica *r)
+uint64_t capture_wal_needed(struct wal_node *w)
 {
     uint64_t position = UINT64_MAX;
 
-    for (uint32_t i = 0; i < replica_n_ids(r); i++) {
-        stall_lock(&r->groups[i].lock);
-        uint64_t needed = r->sequencer->wal_needed(&r->groups[i]);
+    for (uint32_t i = 0; i < wal_node_n_ids(w); i++) {
+        stall_lock(&w->groups[i].lock);
+        uint64_t needed = w->sequencer->wal_needed(&w->groups[i]);
 
-        pthread_mutex_unlock(&r->groups[i].lock);
+        pthread_mutex_unlock(&w->groups[i].lock);
         if (needed < position) position = needed;
     }
     return position;

@@ -11,20 +11,20 @@
 #include "plugins/internal/wal/state/node.h"
 
 struct capture {
-    struct replica *r;
+    struct wal_node *wal_node;
     struct snapshotter *s;
     struct snapshot_cut cut;
     /* The groups that this node held at the checkpoint. The other arrays are indexed by id. */
-    struct snapshot_group groups[REPLICA_IDS_MAX];
+    struct snapshot_group groups[WAL_NODE_IDS_MAX];
     uint16_t holders[STORE_PARTITIONS_MAX]; /* The group of each partition at the checkpoint. */
     /* For each group, the entries since the previous snapshot, counted at the checkpoint. */
-    uint64_t n_entries[REPLICA_IDS_MAX];
+    uint64_t n_entries[WAL_NODE_IDS_MAX];
     char *configs;                        /* Copies of the Raft configurations of the groups. */
     struct checkpoint_records membership; /* State of the membership group. */
-    struct dedup_copy dedup[REPLICA_IDS_MAX];
-    struct stage stages[REPLICA_IDS_MAX];
-    struct metadata_copy catalogs[REPLICA_IDS_MAX];
-    struct replies *replies[REPLICA_IDS_MAX];
+    struct dedup_copy dedup[WAL_NODE_IDS_MAX];
+    struct stage stages[WAL_NODE_IDS_MAX];
+    struct metadata_copy catalogs[WAL_NODE_IDS_MAX];
+    struct replies *replies[WAL_NODE_IDS_MAX];
     struct snapshot_writer *writer;
     struct checkpoint_records records;
     struct salvage salvage;
@@ -50,6 +50,6 @@ void capture_notify_groups(struct capture *t);
 void capture_free(struct capture *t);
 /* capture_wal_needed() returns the oldest WAL position of any entry that a group member may still
  * request from this node, or UINT64_MAX if there is none. It takes each group's lock. */
-uint64_t capture_wal_needed(struct replica *r);
+uint64_t capture_wal_needed(struct wal_node *w);
 
 #endif

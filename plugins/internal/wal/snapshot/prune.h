@@ -10,7 +10,7 @@
 /* prune_leave_bytes() returns the disk space that a new snapshot must leave free for the WAL, so
  * that the snapshot does not cause writes to be refused. It returns 0 if writes are already
  * refused, because a snapshot is then the only way to free space. */
-uint64_t prune_leave_bytes(const struct replica *r);
+uint64_t prune_leave_bytes(const struct wal_node *w);
 
 enum prune_need { PRUNE_UNUSED, PRUNE_COPIED, PRUNE_PINNED };
 /* prune_old() deletes the snapshots and WAL segments that are no longer needed. It keeps older
@@ -18,7 +18,7 @@ enum prune_need { PRUNE_UNUSED, PRUNE_COPIED, PRUNE_PINNED };
  * that a copy of the directory needs (PRUNE_COPIED), and up to one interval (bound.h) of snapshots
  * that were superseded less than persistence.retain ago, in case a copy was not detected. It
  * returns true if snapshots may have been kept only because space allows. */
-bool prune_old(struct replica *r, enum prune_need (*need_of)(void *arg, uint64_t sequence),
+bool prune_old(struct wal_node *w, enum prune_need (*need_of)(void *arg, uint64_t sequence),
                void *arg);
 
 #endif

@@ -9,12 +9,12 @@
 
 void retention_open(struct snapshotter *s)
 {
-    const struct replica *r = s->r;
+    const struct wal_node *w = s->wal_node;
     struct error error;
 
-    if (!r->settings.watch_copies || r->settings.retain_ms == 0) return;
-    if (copy_watch_open(r->dir, r->settings.retain_ms, &s->copies, &error) != 0)
-        LOG_WARN("replica",
+    if (!w->settings.watch_copies || w->settings.retain_ms == 0) return;
+    if (copy_watch_open(w->dir, w->settings.retain_ms, &s->copies, &error) != 0)
+        LOG_WARN("wal",
                  "cannot detect copies of the data directory: %s. A copy that is made under heavy "
                  "write load may be incomplete. Use loomctl backup, or raise "
                  "fs.inotify.max_user_instances",
@@ -27,8 +27,8 @@ void retention_poll(struct snapshotter *s)
         s->copies != NULL ? copy_watch_poll(s->copies, clock_boot_ms()) : COPY_UNCHANGED;
 
     if (change == COPY_UNCHANGED) return;
-    s->copied = change == COPY_BEGAN ? LOAD_RELAXED(s->r->sequence) : 0;
-    wal_keep_for_copy(s->r->log, change == COPY_BEGAN);
+    s->copied = change == COPY_BEGAN ? LOAD_RELAXED(s->wal_node->sequence) : 0;
+    wal_keep_for_copy(s->wal_node->log, change == COPY_BEGAN);
 }
 
 /* ---- pruning --------------------------------------------------------------------------------- */
@@ -48,7 +48,7 @@ static enum prune_need need_of(void *arg, uint64_t sequence)
 
 void retention_prune(struct snapshotter *s)
 {
-    bool spare = prune_old(s->r, need_of, s);
+    bool spare = prune_old(s->wal_node, need_of, s);
 
     pthread_mutex_lock(&s->lock);
     s->spare = spare;
@@ -57,10 +57,10 @@ void retention_prune(struct snapshotter *s)
 
 /* ---- pins ------------------------------------------------------------------------------------ */
 
-int replica_snapshot_pin(struct replica *r, uint64_t owner, uint64_t sequence, uint64_t lease_ms,
-                         uint64_t *ret_sequence, struct error *error)
+int wal_node_snapshot_pin(struct wal_node *w, uint64_t owner, uint64_t sequence, uint64_t lease_ms,
+                          uint64_t *ret_sequence, struct error *error)
 {
-    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    struct snapshotter *s = __atomic_load_n(&w->snapshotter, __ATOMIC_ACQUIRE);
     uint64_t now_ms = clock_boot_ms();
     int rc = 0;
 
@@ -79,9 +79,9 @@ int replica_snapshot_pin(struct replica *r, uint64_t owner, uint64_t sequence, u
     return rc;
 }
 
-void snapshotter_pin(struct replica *r, uint64_t owner, uint64_t sequence, uint64_t lease_ms)
+void snapshotter_pin(struct wal_node *w, uint64_t owner, uint64_t sequence, uint64_t lease_ms)
 {
-    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    struct snapshotter *s = __atomic_load_n(&w->snapshotter, __ATOMIC_ACQUIRE);
     uint64_t now_ms = clock_boot_ms();
 
     if (s == NULL) return;
@@ -90,9 +90,9 @@ void snapshotter_pin(struct replica *r, uint64_t owner, uint64_t sequence, uint6
     pthread_mutex_unlock(&s->lock);
 }
 
-void replica_snapshot_unpin(struct replica *r, uint64_t owner)
+void wal_node_snapshot_unpin(struct wal_node *w, uint64_t owner)
 {
-    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    struct snapshotter *s = __atomic_load_n(&w->snapshotter, __ATOMIC_ACQUIRE);
 
     if (s == NULL) return;
     pthread_mutex_lock(&s->lock);

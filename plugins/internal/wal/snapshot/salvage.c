@@ -282,12 +282,12 @@ static int replay_history(struct capture *t, const struct snapshot_found *base, 
         traced_clear(traced);
     for (uint32_t i = 0; rc == 0 && i < from->n_groups; i++)
         if (from->membership_id == 0 || from->groups[i].group != from->membership_id)
-            rc = snapshot_load(t->r->disk, t->r->dir, base, from->groups[i].group, replay_block, t,
-                               error);
+            rc = snapshot_load(t->wal_node->disk, t->wal_node->dir, base, from->groups[i].group,
+                               replay_block, t, error);
     while (rc == 0 && cursor.next < t->cut.position) {
         const struct wal_frame *frame = &cursor.frame;
 
-        rc = wal_read(t->r->log, cursor.next, &cursor, error);
+        rc = wal_read(t->wal_node->log, cursor.next, &cursor, error);
         if (rc == 0 && frame->kind == WAL_ENTRY && frame->type == RAFT_COMMAND &&
             frame->index > skip)
             rc = replay_payload(&t->salvage, frame->payload, error);
@@ -313,7 +313,7 @@ static int rebuild_versions(struct capture *t, struct error *error)
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
     size_t n = 0;
-    int rc = snapshot_list(t->r->disk, t->r->dir, found, &n, NULL, NULL, error);
+    int rc = snapshot_list(t->wal_node->disk, t->wal_node->dir, found, &n, NULL, NULL, error);
 
     if (n == 0) found[0] = (struct snapshot_found){0};
     for (uint32_t pass = 0; rc == 0 && pass < PASSES_MAX; pass++)
@@ -368,7 +368,7 @@ static void repair_entry(struct store *store, const struct wanted *w, struct blo
 
 static void log_unreadable(struct loom_slice key, uint8_t db)
 {
-    LOG_ERROR("replica", "unreadable value blocks snapshots: database %u, key '%.*s'", db,
+    LOG_ERROR("wal", "unreadable value blocks snapshots: database %u, key '%.*s'", db,
               (int)(key.len < LOGGED_KEY_BYTES ? key.len : LOGGED_KEY_BYTES), key.data);
 }
 
@@ -377,11 +377,11 @@ int salvage_note(void *capture, const struct checkpoint_unreadable *record)
     struct capture *t = capture;
     struct salvage *s = &t->salvage;
 
-    if (t->r->cluster != NULL || s->n_rounds == ROUNDS_MAX) {
+    if (t->wal_node->cluster != NULL || s->n_rounds == ROUNDS_MAX) {
         log_unreadable(record->key, record->db);
         return record->rc;
     }
-    const struct locator locator = store_tier(t->r->store)->locate(record->hold);
+    const struct locator locator = store_tier(t->wal_node->store)->locate(record->hold);
     struct traced *traced = traced_add(s, record->key);
     struct wanted *w =
         traced != NULL ? mem_alloc(MEM_BACKGROUND, sizeof *w + record->head.len) : NULL;
@@ -396,7 +396,7 @@ int salvage_note(void *capture, const struct checkpoint_unreadable *record)
                          .db = record->db,
                          .is_lz4 = record->kind == ENTRY_TYPE_STRING_LZ4};
     memcpy(w->head, record->head.data, record->head.len);
-    w->physical_db = flag_entry(t->r->store, w, locator.place);
+    w->physical_db = flag_entry(t->wal_node->store, w, locator.place);
     s->wanted = w;
     s->bytes += sizeof *traced + sizeof *w + 2 * record->head.len + w->bytes;
     return 0;
@@ -459,7 +459,7 @@ int salvage_write(struct capture *t, struct error *error)
             n_missing++;
             continue;
         }
-        repair_entry(t->r->store, w, value);
+        repair_entry(t->wal_node->store, w, value);
         rc = write_wanted(t, w, value, error);
         blob_drop(value);
         n_rebuilt++;
@@ -467,7 +467,7 @@ int salvage_write(struct capture *t, struct error *error)
     salvage_clear(s);
     s->n_rounds++;
     if (n_rebuilt > 0)
-        LOG_WARN("replica",
+        LOG_WARN("wal",
                  "unreadable values rebuilt: %" PRIu64 " values of the storage backend were taken "
                  "from the previous snapshot and the WAL. Check the disk of the backend",
                  n_rebuilt);

@@ -52,17 +52,17 @@ static void wait_ms(struct snapshotter *s, uint64_t ms)
 /* publish_limits() updates the limits on the size of the WAL. The caller holds s->lock. */
 static void publish_limits(struct snapshotter *s)
 {
-    struct replica *r = s->r;
+    struct wal_node *w = s->wal_node;
     uint64_t now_ms = clock_boot_ms();
     enum bound_mode mode = retry_due(&s->retry, now_ms) ? BOUND_IDLE : BOUND_DELAYED;
 
     if (s->state != SNAPSHOT_IDLE) mode = BOUND_SNAPSHOT;
     /* The pause is set after a failure, but not after a snapshot that was canceled. */
     bool has_failed = s->retry.pause_ms != 0 && mode != BOUND_IDLE;
-    bool is_disabled = s->stop || LOAD_RELAXED(r->snapshot_entries) == 0 || replica_lacks_keys(r);
+    bool is_disabled = s->stop || LOAD_RELAXED(w->snapshot_entries) == 0 || wal_node_lacks_keys(w);
 
-    if (is_disabled || !wal_accepts(r->log) || has_failed) mode = BOUND_OFF;
-    bound_publish(&s->bound, r, mode, now_ms);
+    if (is_disabled || !wal_accepts(w->log) || has_failed) mode = BOUND_OFF;
+    bound_publish(&s->bound, w, mode, now_ms);
 }
 
 /* ---- beginning ------------------------------------------------------------------------------- */
@@ -72,13 +72,13 @@ static void publish_limits(struct snapshotter *s)
  * snapshot to make progress. */
 static bool wait_for_cluster(struct snapshotter *s)
 {
-    const struct replica *r = s->r;
+    const struct wal_node *w = s->wal_node;
 
     /* A barrier needs space in the WAL, which only the snapshot may be able to free. */
-    if (!wal_accepts(r->log)) return false;
-    uint64_t barrier = r->sequencer->barrier(r->cluster), until_ms = clock_boot_ms() + CATCH_UP_MS;
+    if (!wal_accepts(w->log)) return false;
+    uint64_t barrier = w->sequencer->barrier(w->cluster), until_ms = clock_boot_ms() + CATCH_UP_MS;
 
-    while (!r->sequencer->barrier_reached(r->cluster, barrier)) {
+    while (!w->sequencer->barrier_reached(w->cluster, barrier)) {
         if (LOAD_RELAXED(s->stop) || clock_boot_ms() >= until_ms) return false;
         wait_ms(s, CATCH_UP_POLL_MS);
     }
@@ -90,27 +90,27 @@ static bool wait_for_cluster(struct snapshotter *s)
  * incomplete during that short time. */
 static int snapshotter_begin(struct capture *t, struct error *error)
 {
-    struct replica *r = t->r;
+    struct wal_node *w = t->wal_node;
     bool loading = false;
     int rc;
 
-    if (replica_lacks_keys(r))
-        return error_set(error, LOOM_E_STATE, "cannot start snapshot: " REPLICA_LACKS_KEYS);
+    if (wal_node_lacks_keys(w))
+        return error_set(error, LOOM_E_STATE, "cannot start snapshot: " WAL_NODE_LACKS_KEYS);
     /* An aborted checkpoint leaves marks in the store. Clear them in small steps. */
-    while (!checkpoint_tidy(r->store, STEP_BUDGET_US, clock_unix_ms()))
+    while (!checkpoint_tidy(w->store, STEP_BUDGET_US, clock_unix_ms()))
         if (LOAD_RELAXED(t->s->stop)) return snapshotter_canceled(error);
     while ((rc = capture_begin(t, &loading, error)) == 0 && loading) {
-        if (r->settings.inline_snapshots || LOAD_RELAXED(t->s->stop))
+        if (w->settings.inline_snapshots || LOAD_RELAXED(t->s->stop))
             return snapshotter_canceled(error);
         wait_ms(t->s, LOADING_MS);
     }
     if (rc != 0) return rc;
-    checkpoint_on_unreadable(r->store, salvage_note, t);
-    t->expected_bytes = store_used_bytes(r->store) + 1;
-    rc = snapshot_begin(r->disk, r->dir, &t->cut, &t->writer, error);
-    if (rc == 0) snapshot_set_reserve(t->writer, prune_leave_bytes(r));
+    checkpoint_on_unreadable(w->store, salvage_note, t);
+    t->expected_bytes = store_used_bytes(w->store) + 1;
+    rc = snapshot_begin(w->disk, w->dir, &t->cut, &t->writer, error);
+    if (rc == 0) snapshot_set_reserve(t->writer, prune_leave_bytes(w));
     if (rc == 0 && t->membership.n > 0)
-        rc = snapshot_add(t->writer, (uint16_t)replica_membership_id(r),
+        rc = snapshot_add(t->writer, (uint16_t)wal_node_membership_id(w),
                           slice_of(t->membership.at, t->membership.bytes), t->membership.n, error);
     return rc == 0 ? capture_write_sections(t, error) : rc;
 }
@@ -121,17 +121,17 @@ static void show_progress(struct capture *t)
 {
     struct checkpoint_stats stats;
 
-    checkpoint_stats(t->r->store, &stats);
+    checkpoint_stats(t->wal_node->store, &stats);
     uint64_t percent = t->raw_bytes * 100 / t->expected_bytes;
 
-    pthread_mutex_lock(&t->r->status_lock);
-    t->r->status.snapshot_percent = percent > 99 ? 99 : (uint32_t)percent;
-    t->r->status.snapshot_lock_max_ns = stats.lock_max_ns;
-    t->r->status.snapshot_lock_max_cpu_ns = stats.lock_max_cpu_ns;
-    t->r->status.snapshot_cut_ns = t->held_ns;
-    t->r->status.snapshot_cut_cpu_ns = t->held_cpu_ns;
-    t->r->status.snapshot_memory_max_bytes = stats.preimage_bytes_max;
-    pthread_mutex_unlock(&t->r->status_lock);
+    pthread_mutex_lock(&t->wal_node->status_lock);
+    t->wal_node->status.snapshot_percent = percent > 99 ? 99 : (uint32_t)percent;
+    t->wal_node->status.snapshot_lock_max_ns = stats.lock_max_ns;
+    t->wal_node->status.snapshot_lock_max_cpu_ns = stats.lock_max_cpu_ns;
+    t->wal_node->status.snapshot_cut_ns = t->held_ns;
+    t->wal_node->status.snapshot_cut_cpu_ns = t->held_cpu_ns;
+    t->wal_node->status.snapshot_memory_max_bytes = stats.preimage_bytes_max;
+    pthread_mutex_unlock(&t->wal_node->status_lock);
     pthread_mutex_lock(&t->s->lock);
     t->s->bound.percent = percent > 99 ? 99 : (uint32_t)percent;
     publish_limits(t->s);
@@ -140,9 +140,9 @@ static void show_progress(struct capture *t)
 
 /* is_urgent() returns true if writes wait for this snapshot, or soon will: the checkpoint's buffer
  * of old values (pre-images) is full, or the WAL is close to its bound. */
-static bool is_urgent(const struct replica *r)
+static bool is_urgent(const struct wal_node *w)
 {
-    return checkpoint_full(r->store) || wal_position(r->log) >= LOAD_RELAXED(r->limits.hurry_at);
+    return checkpoint_full(w->store) || wal_position(w->log) >= LOAD_RELAXED(w->limits.hurry_at);
 }
 
 /* yield_briefly() sleeps between steps. A thread that never sleeps is preempted in the middle of a
@@ -153,7 +153,8 @@ static void yield_briefly(struct capture *t)
 {
     const struct timespec duration = {.tv_nsec = YIELD_NS};
 
-    if (!t->r->settings.inline_snapshots && !is_urgent(t->r)) nanosleep(&duration, NULL);
+    if (!t->wal_node->settings.inline_snapshots && !is_urgent(t->wal_node))
+        nanosleep(&duration, NULL);
 }
 
 /* limit_rate() sleeps to keep the write rate below snapshot.rate. The limit is ignored if the
@@ -161,13 +162,13 @@ static void yield_briefly(struct capture *t)
  * snapshot is durable. */
 static void limit_rate(struct capture *t)
 {
-    const struct replica *r = t->r;
+    const struct wal_node *w = t->wal_node;
     uint64_t rate;
 
-    if (r->settings.inline_snapshots ||
-        (r->cluster != NULL && r->sequencer->section->installs_pending(r->cluster)))
+    if (w->settings.inline_snapshots ||
+        (w->cluster != NULL && w->sequencer->section->installs_pending(w->cluster)))
         return;
-    while ((rate = LOAD_RELAXED(r->settings.snapshot_rate_bytes)) != 0 && !is_urgent(r) &&
+    while ((rate = LOAD_RELAXED(w->settings.snapshot_rate_bytes)) != 0 && !is_urgent(w) &&
            !LOAD_RELAXED(t->s->stop)) {
         uint64_t took_ms = (clock_monotonic_ns() - t->started_ns) / 1000000;
         uint64_t due_ms = snapshot_written(t->writer) * 1000 / rate;
@@ -195,18 +196,18 @@ static int write_large(struct capture *t, uint16_t group, struct error *error)
  * partition is complete, or a negative error code. */
 static int write_step(struct capture *t, uint32_t partition, struct error *error)
 {
-    struct replica *r = t->r;
+    struct wal_node *w = t->wal_node;
     uint16_t group = t->holders[partition];
     /* A simulation must not depend on the speed of the machine. */
-    uint32_t budget_us = r->settings.inline_snapshots ? UINT32_MAX : STEP_BUDGET_US;
-    bool was_full = checkpoint_full(r->store);
+    uint32_t budget_us = w->settings.inline_snapshots ? UINT32_MAX : STEP_BUDGET_US;
+    bool was_full = checkpoint_full(w->store);
     int more, rc = 0;
 
     if (t->records.capacity > 2 * MEM_LARGE_BYTES) checkpoint_records_free(&t->records);
     t->records.bytes = 0;
     t->records.n = 0;
     more =
-        checkpoint_step(r->store, partition, &t->records, STEP_BYTES, budget_us, clock_unix_ms());
+        checkpoint_step(w->store, partition, &t->records, STEP_BYTES, budget_us, clock_unix_ms());
     if (more == LOOM_E_CORRUPT || more == LOOM_E_IO)
         return error_set(error, more,
                          "cannot read a value from the storage backend: %s. " SNAPSHOT_UNREADABLE,
@@ -221,7 +222,7 @@ static int write_step(struct capture *t, uint32_t partition, struct error *error
                          more == LOOM_E_CANCELLED
                              ? "the data was cleared while it was being written"
                              : error_name(more));
-    if (was_full && !checkpoint_full(r->store)) bound_wake_writers(r);
+    if (was_full && !checkpoint_full(w->store)) bound_wake_writers(w);
     t->raw_bytes += t->records.bytes;
     if (t->records.n > 0)
         rc = snapshot_add(t->writer, group, slice_of(t->records.at, t->records.bytes), t->records.n,
@@ -233,7 +234,7 @@ static int write_step(struct capture *t, uint32_t partition, struct error *error
 
 static int write_partitions(struct capture *t, struct error *error)
 {
-    uint32_t n = store_n_partitions(t->r->store), n_left = n;
+    uint32_t n = store_n_partitions(t->wal_node->store), n_left = n;
     bool done[STORE_PARTITIONS_MAX] = {false};
 
     while (n_left > 0) {
@@ -256,12 +257,12 @@ static int write_partitions(struct capture *t, struct error *error)
 static void report_result(struct capture *t, const struct snapshot_totals *totals, int rc,
                           const struct error *error)
 {
-    struct replica *r = t->r;
+    struct wal_node *w = t->wal_node;
     uint64_t took_ms = (clock_monotonic_ns() - t->started_ns) / 1000000;
-    struct replica_status *status = &r->status;
+    struct wal_node_status *status = &w->status;
 
     show_progress(t);
-    pthread_mutex_lock(&r->status_lock);
+    pthread_mutex_lock(&w->status_lock);
     status->snapshot_running = false;
     status->snapshot_last_ok = rc == 0;
     if (rc == 0) {
@@ -274,15 +275,15 @@ static void report_result(struct capture *t, const struct snapshot_totals *total
     } else {
         status->snapshot_failures++;
     }
-    pthread_mutex_unlock(&r->status_lock);
+    pthread_mutex_unlock(&w->status_lock);
     if (rc == 0)
-        LOG_INFO("replica",
+        LOG_INFO("wal",
                  "snapshot complete: number %" PRIu64 ", %" PRIu64 " records, %" PRIu64
                  " bytes in %" PRIu64 " ms",
                  t->cut.sequence, totals->n_records, totals->disk_bytes, took_ms);
-    else if (rc == LOOM_E_CANCELLED) LOG_INFO("replica", "%s", error->text);
-    else LOG_ERROR("replica", "snapshot failed: %s", error->text);
-    if (rc == 0 && t->is_stale) LOG_WARN("replica", SNAPSHOT_STALE);
+    else if (rc == LOOM_E_CANCELLED) LOG_INFO("wal", "%s", error->text);
+    else LOG_ERROR("wal", "snapshot failed: %s", error->text);
+    if (rc == 0 && t->is_stale) LOG_WARN("wal", SNAPSHOT_STALE);
 }
 
 /* wal_reached_checkpoint() waits until the WAL is durable up to the checkpoint, and returns false
@@ -291,39 +292,40 @@ static void report_result(struct capture *t, const struct snapshot_totals *total
  * the disk space that this snapshot frees. */
 static bool wal_reached_checkpoint(const struct capture *t)
 {
-    const struct replica *r = t->r;
+    const struct wal_node *w = t->wal_node;
 
-    if (r->cluster == NULL && LOAD_RELAXED(r->sync) == WAL_SYNC_ALWAYS &&
-        wal_durable_position(r->log) >= t->cut.position)
+    if (w->cluster == NULL && LOAD_RELAXED(w->sync) == WAL_SYNC_ALWAYS &&
+        wal_durable_position(w->log) >= t->cut.position)
         return true;
-    return wal_flush(r->log, FLUSH_TIMEOUT_MS) == 0;
+    return wal_flush(w->log, FLUSH_TIMEOUT_MS) == 0;
 }
 
 static int snapshotter_take(struct snapshotter *s, struct error *error)
 {
-    struct replica *r = s->r;
+    struct wal_node *w = s->wal_node;
     struct capture *t = &s->capture;
     struct snapshot_totals totals = {0};
     bool is_stale = s->must_catch_up && !wait_for_cluster(s);
-    uint64_t applied = LOAD_RELAXED(r->applied);
+    uint64_t applied = LOAD_RELAXED(w->applied);
     int rc;
 
-    *t = (struct capture){.r = r, .s = s, .started_ns = clock_monotonic_ns(), .expected_bytes = 1};
+    *t = (struct capture){
+        .wal_node = w, .s = s, .started_ns = clock_monotonic_ns(), .expected_bytes = 1};
     t->is_stale = is_stale;
-    t->records.wait_ms = r->settings.inline_snapshots ? 0 : HEADROOM_WAIT_MS;
+    t->records.wait_ms = w->settings.inline_snapshots ? 0 : HEADROOM_WAIT_MS;
     t->records.takes_large = true;
     retention_prune(s); /* The new snapshot may need the disk space of old snapshots. */
     rc = snapshotter_begin(t, error);
     if (rc == 0) rc = write_partitions(t, error);
     if (rc == 0 && !wal_reached_checkpoint(t))
         rc = error_set(error, LOOM_E_TIMEOUT, "timed out waiting for the WAL to be synced to disk");
-    if (t->checkpoint_open) checkpoint_end(r->store);
+    if (t->checkpoint_open) checkpoint_end(w->store);
     if (rc == 0) rc = snapshot_commit(t->writer, &totals, error);
     else if (t->writer != NULL) snapshot_abort(t->writer);
     if (rc == 0) {
         pthread_mutex_lock(&s->lock);
         retention_poll(s); /* A copy that has begun by now may not have listed this snapshot. */
-        STORE_RELAXED(r->sequence, t->cut.sequence);
+        STORE_RELAXED(w->sequence, t->cut.sequence);
         s->newest = t->cut.sequence;
         pthread_mutex_unlock(&s->lock);
         capture_notify_groups(t);
@@ -335,7 +337,7 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
         s->bound.newest = s->bound.running;
         if (t->salvage.n_rounds == 0) s->repairs = (struct retry){0};
         else retry_failed(&s->repairs, clock_boot_ms());
-        if (r->cluster == NULL) STORE_RELAXED(store_extensions(r->store)->tier_has_damage, false);
+        if (w->cluster == NULL) STORE_RELAXED(store_extensions(w->store)->tier_has_damage, false);
         pthread_mutex_unlock(&s->lock);
     }
     report_result(t, &totals, rc, error);
@@ -349,13 +351,13 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
  * caller holds s->lock. */
 static void resize_and_publish(struct snapshotter *s)
 {
-    struct replica *r = s->r;
+    struct wal_node *w = s->wal_node;
 
-    pthread_mutex_lock(&r->status_lock);
-    uint64_t last_bytes = r->status.snapshot_last_bytes;
+    pthread_mutex_lock(&w->status_lock);
+    uint64_t last_bytes = w->status.snapshot_last_bytes;
 
-    pthread_mutex_unlock(&r->status_lock);
-    if (s->state == SNAPSHOT_IDLE) bound_resize(r, last_bytes);
+    pthread_mutex_unlock(&w->status_lock);
+    if (s->state == SNAPSHOT_IDLE) bound_resize(w, last_bytes);
     publish_limits(s);
 }
 
@@ -375,10 +377,10 @@ static int take_requested(struct snapshotter *s)
     s->result = rc != 0 ? error : (struct error){0};
     /* The backoff keeps growing while the disk stays full, because another program may be filling
      * it. */
-    if (rc == 0 && wal_accepts(s->r->log)) s->retry = (struct retry){0};
+    if (rc == 0 && wal_accepts(s->wal_node->log)) s->retry = (struct retry){0};
     else if (rc == LOOM_E_CANCELLED) retry_cancelled(&s->retry, clock_boot_ms());
     else retry_failed(&s->retry, clock_boot_ms());
-    s->bound.running = wal_position(s->r->log);
+    s->bound.running = wal_position(s->wal_node->log);
     s->bound.percent = 0;
     resize_and_publish(s);
     pthread_cond_broadcast(&s->changed);
@@ -402,76 +404,76 @@ static void *snapshotter_main(void *arg)
     return NULL;
 }
 
-bool replica_snapshot_step(struct replica *r)
+bool wal_node_snapshot_step(struct wal_node *w)
 {
-    struct snapshotter *s = r->snapshotter;
+    struct snapshotter *s = w->snapshotter;
     bool taken = false;
 
-    if (s == NULL || (r->cluster != NULL && r->sequencer->section->installs_loading(r->cluster)))
+    if (s == NULL || (w->cluster != NULL && w->sequencer->section->installs_loading(w->cluster)))
         return false;
-    ASSERT(r->settings.inline_snapshots);
+    ASSERT(w->settings.inline_snapshots);
     pthread_mutex_lock(&s->lock);
     if (s->state == SNAPSHOT_WANTED && !s->stop) taken = take_requested(s) == 0;
     pthread_mutex_unlock(&s->lock);
     return taken;
 }
 
-int snapshotter_open(struct replica *r, struct error *error)
+int snapshotter_open(struct wal_node *w, struct error *error)
 {
     struct snapshotter *s = mem_zalloc(MEM_OTHER, sizeof *s);
 
     if (s == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot start the snapshot thread: out of memory");
-    s->r = r;
+    s->wal_node = w;
     pthread_mutex_init(&s->lock, NULL);
     pthread_cond_init(&s->changed, NULL);
-    s->wal_position_at_last = wal_oldest(r->log);
-    s->bound.older = s->bound.newest = r->recovered_from;
+    s->wal_position_at_last = wal_oldest(w->log);
+    s->bound.older = s->bound.newest = w->recovered_from;
     s->spare = true;
     retention_open(s);
     /* A fast client would otherwise pass the bound before the first tick publishes it. */
     resize_and_publish(s);
-    if (!r->settings.inline_snapshots &&
+    if (!w->settings.inline_snapshots &&
         pthread_create(&s->thread, NULL, snapshotter_main, s) != 0) {
         copy_watch_close(s->copies);
         mem_free(MEM_OTHER, s);
         return error_set(error, LOOM_E_IO, "cannot start the snapshot thread");
     }
-    __atomic_store_n(&r->snapshotter, s, __ATOMIC_RELEASE);
+    __atomic_store_n(&w->snapshotter, s, __ATOMIC_RELEASE);
     return 0;
 }
 
 /* report_not_started() records a failure for a requested snapshot that shutdown prevented from
  * starting. */
-static void report_not_started(struct replica *r)
+static void report_not_started(struct wal_node *w)
 {
-    pthread_mutex_lock(&r->status_lock);
-    r->status.snapshot_running = r->status.snapshot_last_ok = false;
-    r->status.snapshot_failures++;
-    pthread_mutex_unlock(&r->status_lock);
+    pthread_mutex_lock(&w->status_lock);
+    w->status.snapshot_running = w->status.snapshot_last_ok = false;
+    w->status.snapshot_failures++;
+    pthread_mutex_unlock(&w->status_lock);
 }
 
-void snapshotter_close(struct replica *r)
+void snapshotter_close(struct wal_node *w)
 {
-    struct snapshotter *s = r->snapshotter;
+    struct snapshotter *s = w->snapshotter;
 
     if (s == NULL) return;
     pthread_mutex_lock(&s->lock);
     STORE_RELAXED(s->stop, true);
-    STORE_RELAXED(r->limits.writes_until, UINT64_MAX);
+    STORE_RELAXED(w->limits.writes_until, UINT64_MAX);
     pthread_cond_broadcast(&s->changed);
     pthread_mutex_unlock(&s->lock);
-    if (!r->settings.inline_snapshots) pthread_join(s->thread, NULL);
+    if (!w->settings.inline_snapshots) pthread_join(s->thread, NULL);
     /* The cluster thread keeps running for a while and may be about to use `s`, so it is freed
      * later. */
-    r->snapshotter_ended = s;
-    __atomic_store_n(&r->snapshotter, NULL, __ATOMIC_RELEASE);
-    if (LOAD_RELAXED(s->state) == SNAPSHOT_WANTED) report_not_started(r);
+    w->snapshotter_ended = s;
+    __atomic_store_n(&w->snapshotter, NULL, __ATOMIC_RELEASE);
+    if (LOAD_RELAXED(s->state) == SNAPSHOT_WANTED) report_not_started(w);
 }
 
-void snapshotter_free(struct replica *r)
+void snapshotter_free(struct wal_node *w)
 {
-    struct snapshotter *s = r->snapshotter_ended;
+    struct snapshotter *s = w->snapshotter_ended;
 
     if (s == NULL) return;
     copy_watch_close(s->copies);
@@ -487,20 +489,20 @@ void snapshotter_free(struct replica *r)
  * mistake the time before it starts for its completion. */
 static void set_requested(struct snapshotter *s, bool must_catch_up)
 {
-    struct replica *r = s->r;
+    struct wal_node *w = s->wal_node;
 
     s->must_catch_up = must_catch_up;
     SM_MOVE(states, s->state, s->state == SNAPSHOT_RUNNING ? SNAPSHOT_AGAIN : SNAPSHOT_WANTED);
     if (s->state == SNAPSHOT_WANTED) {
-        s->bound.running = wal_position(r->log);
+        s->bound.running = wal_position(w->log);
         s->bound.percent = 0;
     }
     publish_limits(s);
-    pthread_mutex_lock(&r->status_lock);
-    r->status.snapshot_running = true;
-    r->snapshot_began_ms = clock_boot_ms();
-    r->status.snapshot_percent = 0;
-    pthread_mutex_unlock(&r->status_lock);
+    pthread_mutex_lock(&w->status_lock);
+    w->status.snapshot_running = true;
+    w->snapshot_began_ms = clock_boot_ms();
+    w->status.snapshot_percent = 0;
+    pthread_mutex_unlock(&w->status_lock);
     pthread_cond_broadcast(&s->changed);
 }
 
@@ -509,47 +511,47 @@ static void set_requested(struct snapshotter *s, bool must_catch_up)
  * snapshot, but do not take twice the time. The caller holds s->lock. */
 static bool snapshot_pays_off(struct snapshotter *s)
 {
-    struct replica *r = s->r;
-    uint64_t bytes = wal_position(r->log) - s->wal_position_at_last;
-    uint64_t n = LOAD_RELAXED(r->applied) - s->applied_at_last;
+    struct wal_node *w = s->wal_node;
+    uint64_t bytes = wal_position(w->log) - s->wal_position_at_last;
+    uint64_t n = LOAD_RELAXED(w->applied) - s->applied_at_last;
 
-    pthread_mutex_lock(&r->status_lock);
-    uint64_t last_bytes = r->status.snapshot_last_bytes;
-    uint64_t last_records = r->status.snapshot_last_records;
+    pthread_mutex_lock(&w->status_lock);
+    uint64_t last_bytes = w->status.snapshot_last_bytes;
+    uint64_t last_records = w->status.snapshot_last_records;
 
-    pthread_mutex_unlock(&r->status_lock);
+    pthread_mutex_unlock(&w->status_lock);
     return bytes >= last_bytes && (n >= last_records || bytes / 2 >= last_bytes);
 }
 
 /* is_due() returns true if an automatic snapshot should start. The caller holds s->lock. */
 static bool is_due(struct snapshotter *s)
 {
-    struct replica *r = s->r;
-    uint64_t every = LOAD_RELAXED(r->snapshot_entries), position = wal_position(r->log);
+    struct wal_node *w = s->wal_node;
+    uint64_t every = LOAD_RELAXED(w->snapshot_entries), position = wal_position(w->log);
 
-    if (every == 0 || replica_lacks_keys(r)) return false;
+    if (every == 0 || wal_node_lacks_keys(w)) return false;
     /* On a full disk, take a snapshot only if that can free some space. */
-    if (!wal_accepts(r->log))
-        return s->spare || position - wal_oldest(r->log) > r->settings.segment_bytes;
-    if (position >= LOAD_RELAXED(r->limits.snapshot_at)) return true;
+    if (!wal_accepts(w->log))
+        return s->spare || position - wal_oldest(w->log) > w->settings.segment_bytes;
+    if (position >= LOAD_RELAXED(w->limits.snapshot_at)) return true;
     /* A canceled snapshot counts as failed until another one has succeeded. */
     if (s->result.code == LOOM_E_CANCELLED) return true;
     /* The snapshot of a standalone node repairs unreadable values (salvage.h). */
-    if (r->cluster == NULL && LOAD_RELAXED(store_extensions(r->store)->tier_has_damage) &&
+    if (w->cluster == NULL && LOAD_RELAXED(store_extensions(w->store)->tier_has_damage) &&
         retry_due(&s->repairs, clock_boot_ms()))
         return true;
-    DATA_GROUPS_EACH (i, r)
-        if (LOAD_RELAXED(r->groups[i].n_entries) >= every) return snapshot_pays_off(s);
+    DATA_GROUPS_EACH (i, w)
+        if (LOAD_RELAXED(w->groups[i].n_entries) >= every) return snapshot_pays_off(s);
     return false;
 }
 
-void snapshotter_start_if_due(struct replica *r)
+void snapshotter_start_if_due(struct wal_node *w)
 {
-    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    struct snapshotter *s = __atomic_load_n(&w->snapshotter, __ATOMIC_ACQUIRE);
 
     if (s == NULL) return;
     pthread_mutex_lock(&s->lock);
-    if (__atomic_exchange_n(&r->disk_space_changed, 0, __ATOMIC_ACQ_REL))
+    if (__atomic_exchange_n(&w->disk_space_changed, 0, __ATOMIC_ACQ_REL))
         s->retry = (struct retry){0};
     if (!s->stop) {
         retention_poll(s);
@@ -560,9 +562,9 @@ void snapshotter_start_if_due(struct replica *r)
     pthread_mutex_unlock(&s->lock);
 }
 
-static int start_on_demand(struct replica *r, bool must_catch_up, struct error *error)
+static int start_on_demand(struct wal_node *w, bool must_catch_up, struct error *error)
 {
-    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    struct snapshotter *s = __atomic_load_n(&w->snapshotter, __ATOMIC_ACQUIRE);
     bool busy;
 
     if (s == NULL)
@@ -570,9 +572,9 @@ static int start_on_demand(struct replica *r, bool must_catch_up, struct error *
     pthread_mutex_lock(&s->lock);
     /* Use the status, because SNAPSHOT_RUNNING lasts slightly longer. A client that has seen a
      * snapshot complete must be able to request the next. */
-    pthread_mutex_lock(&r->status_lock);
-    busy = s->state == SNAPSHOT_WANTED || r->status.snapshot_running;
-    pthread_mutex_unlock(&r->status_lock);
+    pthread_mutex_lock(&w->status_lock);
+    busy = s->state == SNAPSHOT_WANTED || w->status.snapshot_running;
+    pthread_mutex_unlock(&w->status_lock);
     if (!busy) {
         /* Reset the backoff, because the operator may have freed disk space. */
         s->retry = (struct retry){0};
@@ -582,22 +584,22 @@ static int start_on_demand(struct replica *r, bool must_catch_up, struct error *
     return busy ? error_set(error, LOOM_E_BUSY, "Background save already in progress") : 0;
 }
 
-int replica_snapshot_start(struct replica *r, struct error *error)
+int wal_node_snapshot_start(struct wal_node *w, struct error *error)
 {
-    return start_on_demand(r, false, error);
+    return start_on_demand(w, false, error);
 }
 
-int replica_snapshot_start_current(struct replica *r, struct error *error)
+int wal_node_snapshot_start_current(struct wal_node *w, struct error *error)
 {
-    return start_on_demand(r, r->cluster != NULL, error);
+    return start_on_demand(w, w->cluster != NULL, error);
 }
 
-bool snapshotter_request(struct replica *r)
+bool snapshotter_request(struct wal_node *w)
 {
-    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    struct snapshotter *s = __atomic_load_n(&w->snapshotter, __ATOMIC_ACQUIRE);
     bool begun = false;
 
-    if (s == NULL || replica_lacks_keys(r)) return false;
+    if (s == NULL || wal_node_lacks_keys(w)) return false;
     pthread_mutex_lock(&s->lock);
     if (s->state == SNAPSHOT_IDLE && !s->stop && retry_due(&s->retry, clock_boot_ms())) {
         set_requested(s, false);
@@ -607,9 +609,9 @@ bool snapshotter_request(struct replica *r)
     return begun;
 }
 
-bool snapshotter_idle(struct replica *r)
+bool snapshotter_idle(struct wal_node *w)
 {
-    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    struct snapshotter *s = __atomic_load_n(&w->snapshotter, __ATOMIC_ACQUIRE);
     bool idle;
 
     if (s == NULL) return false;
@@ -619,9 +621,9 @@ bool snapshotter_idle(struct replica *r)
     return idle;
 }
 
-bool snapshotter_pause(struct replica *r)
+bool snapshotter_pause(struct wal_node *w)
 {
-    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    struct snapshotter *s = __atomic_load_n(&w->snapshotter, __ATOMIC_ACQUIRE);
     uint64_t now_ms = clock_boot_ms();
 
     if (s == NULL) return false;
@@ -629,14 +631,14 @@ bool snapshotter_pause(struct replica *r)
     bool is_paused =
         s->state == SNAPSHOT_IDLE || (s->state == SNAPSHOT_WANTED && now_ms < s->paused_until_ms);
 
-    if (!is_paused && !r->settings.inline_snapshots) s->paused_until_ms = now_ms + PAUSE_MS;
+    if (!is_paused && !w->settings.inline_snapshots) s->paused_until_ms = now_ms + PAUSE_MS;
     pthread_mutex_unlock(&s->lock);
     return is_paused;
 }
 
-bool snapshotter_has_failed(struct replica *r)
+bool snapshotter_has_failed(struct wal_node *w)
 {
-    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    struct snapshotter *s = __atomic_load_n(&w->snapshotter, __ATOMIC_ACQUIRE);
 
     if (s == NULL) return false;
     pthread_mutex_lock(&s->lock);
@@ -646,9 +648,9 @@ bool snapshotter_has_failed(struct replica *r)
     return has_failed;
 }
 
-void snapshotter_forget_failure(struct replica *r)
+void snapshotter_forget_failure(struct wal_node *w)
 {
-    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    struct snapshotter *s = __atomic_load_n(&w->snapshotter, __ATOMIC_ACQUIRE);
 
     if (s == NULL) return;
     pthread_mutex_lock(&s->lock);
@@ -656,15 +658,15 @@ void snapshotter_forget_failure(struct replica *r)
     pthread_mutex_unlock(&s->lock);
 }
 
-int replica_snapshot_wait(struct replica *r, uint64_t timeout_ms, struct error *error)
+int wal_node_snapshot_wait(struct wal_node *w, uint64_t timeout_ms, struct error *error)
 {
-    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    struct snapshotter *s = __atomic_load_n(&w->snapshotter, __ATOMIC_ACQUIRE);
     struct timespec until;
     int rc = 0;
 
     if (s == NULL)
         return error_set(error, LOOM_E_BUSY, "cannot wait for snapshot: the node is not ready yet");
-    if (r->settings.inline_snapshots) replica_snapshot_step(r);
+    if (w->settings.inline_snapshots) wal_node_snapshot_step(w);
     until = deadline_after_ms(CLOCK_MONOTONIC, timeout_ms);
     pthread_mutex_lock(&s->lock);
     while (rc == 0 && !s->stop && s->state != SNAPSHOT_IDLE)

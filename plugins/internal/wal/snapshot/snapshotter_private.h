@@ -14,7 +14,7 @@
 enum snapshotter_state { SNAPSHOT_IDLE, SNAPSHOT_WANTED, SNAPSHOT_RUNNING, SNAPSHOT_AGAIN };
 
 struct snapshotter {
-    struct replica *r;
+    struct wal_node *wal_node;
     pthread_t thread;
     pthread_mutex_t lock;
     pthread_cond_t changed;

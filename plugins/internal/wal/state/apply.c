@@ -14,10 +14,10 @@
 
 /* ---- records --------------------------------------------------------------------------------- */
 
-static int apply_token(struct replica *r, const struct redo *redo,
+static int apply_token(struct wal_node *w, const struct redo *redo,
                        const struct effect_record *record)
 {
-    struct group *group = group_of_slot(r, (uint16_t)(record->number % HASH_SLOTS));
+    struct group *group = group_of_slot(w, (uint16_t)(record->number % HASH_SLOTS));
     struct loom_slice known;
 
     if (record->key.len == 0 || record->key.len > DEDUP_KEY_MAX ||
@@ -57,7 +57,7 @@ static int apply_records(struct group *group, struct redo *redo, struct loom_sli
     redo_begin(redo);
     while (rc == 0 && (rc = log_entry_next(rest, record, &is_same_key)) == 1) {
         *ret_n += record->kind != EFFECT_PATCH && record->kind != EFFECT_EPOCH;
-        if (record->kind == EFFECT_TOKEN) rc = apply_token(group->replica, redo, record);
+        if (record->kind == EFFECT_TOKEN) rc = apply_token(group->wal_node, redo, record);
         else if (record->kind == EFFECT_UPLOAD)
             rc = apply_upload(group, redo, &upload, record->number);
         else if (record->kind != EFFECT_UPLOAD_CHUNK) rc = redo_apply(redo, record, is_same_key);
@@ -81,19 +81,19 @@ static int record_failed(int rc, const struct effect_record *record, size_t offs
 int apply_log_entry(struct group *group, bool group_only, struct loom_slice payload,
                     struct applied *ret, struct error *error)
 {
-    struct replica *r = group->replica;
+    struct wal_node *w = group->wal_node;
     struct effect_record record = {0};
     struct log_entry entry;
     int rc = log_entry_parse(payload, &entry, error);
 
     if (rc != 0) return rc;
     struct redo redo = {
-        r->store, &entry, &r->epochs, .first_partition = group_only ? group->first_partition : 0,
-        .n_partitions = group_only ? group->n_partitions : store_n_partitions(r->store)};
+        w->store, &entry, &w->epochs, .first_partition = group_only ? group->first_partition : 0,
+        .n_partitions = group_only ? group->n_partitions : store_n_partitions(w->store)};
     bool lacks_keys = LOAD_RELAXED(group->lacks_keys);
 
     /* The leader of a running member has made space for the entry, unless the member lags. */
-    redo.is_recovery = !replica_ready(r) && !lacks_keys;
+    redo.is_recovery = !wal_node_ready(w) && !lacks_keys;
     redo.skips_keys = lacks_keys && !group_keeps_rest(group);
     if (redo.is_recovery && !load_find_memory(payload.len))
         return record_failed(LOOM_E_NOMEM, &record, 0, payload.len, error);
@@ -103,14 +103,14 @@ int apply_log_entry(struct group *group, bool group_only, struct loom_slice payl
     *ret = (struct applied){.timestamp_ms = entry.timestamp_ms, .notes = entry.notes};
     /* Readers must have the entry's time before they can see its changes. */
     group_timestamp(group, entry.timestamp_ms);
-    if (store_has_tier(r->store)) prefetch_entry(r->store, &entry);
+    if (store_has_tier(w->store)) prefetch_entry(w->store, &entry);
     store_writer.replays = true;
-    if (lacks_keys) load_eviction_current = &r->eviction;
+    if (lacks_keys) load_eviction_current = &w->eviction;
     rc = apply_records(group, &redo, &entry.records, &record, &ret->n_records);
     if (lacks_keys) load_eviction_current = NULL;
     store_writer.replays = false;
     ret->mismatches = redo.mismatches;
-    if (rc == LOOM_E_CONFIG) return misplaced_error(r->store, redo.misplaced_db, error);
+    if (rc == LOOM_E_CONFIG) return misplaced_error(w->store, redo.misplaced_db, error);
     return rc == 0 ? 0
                    : record_failed(rc, &record, (size_t)(entry.records.data - payload.data),
                                    payload.len, error);
@@ -120,7 +120,7 @@ int apply_log_entry(struct group *group, bool group_only, struct loom_slice payl
 
 static void publish_event(const struct group *group, const struct effect_record *note)
 {
-    const struct store *store = group->replica->store;
+    const struct store *store = group->wal_node->store;
 
     if (note->body.len == 0 || note->body.data[note->body.len - 1] != '\0') return;
     observer_deliver_event(&(struct key_event){store_partition(store, group->first_partition),
@@ -137,7 +137,7 @@ static bool may_keep_reply(struct group *group, const struct record_number *numb
 
     replies_forget(kept, numbered->acknowledged);
     return (kept != NULL ? reply_waiting(&kept->bytes) : 0) + bytes <=
-           headroom_part(8 * replica_n_groups(group->replica), 0, UINT64_MAX);
+           headroom_part(8 * wal_node_n_groups(group->wal_node), 0, UINT64_MAX);
 }
 
 void apply_notes(struct group *group, struct loom_slice notes, bool with_events)

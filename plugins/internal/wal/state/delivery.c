@@ -24,19 +24,19 @@ void queue_count_groups(struct submit_queue *queue)
     struct queue_routes *routes = &queue->routes;
 
     routes->n_groups = 1;
-    for (uint32_t i = 1; i < queue->replica->map.n_partitions; i++)
+    for (uint32_t i = 1; i < queue->wal_node->map.n_partitions; i++)
         routes->n_groups += routes->of[i].id != routes->of[i - 1].id;
 }
 
 void request_set_route(struct request *request, uint32_t group, uint32_t depth)
 {
-    const struct replica *r = request->queue->replica;
+    const struct wal_node *w = request->queue->wal_node;
 
     request->group = (uint16_t)group;
     request->depth = (uint8_t)depth;
-    request->first_partition = r->groups[group].first_partition;
+    request->first_partition = w->groups[group].first_partition;
     request->n_partitions =
-        r->map.n_partitions >> (depth + (uint32_t)__builtin_ctz(r->map.n_initial));
+        w->map.n_partitions >> (depth + (uint32_t)__builtin_ctz(w->map.n_initial));
 }
 
 static void wake_if_open(void *arg)

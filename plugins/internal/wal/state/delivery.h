@@ -14,7 +14,7 @@ struct queue_routes {
     uint32_t version;  /* The version of the node's routes that the queue has last seen. */
     uint32_t n_groups; /* The number of groups in `of`. */
     /* The number of local requests that each group has received and not yet returned. */
-    uint32_t n_out[REPLICA_IDS_MAX];
+    uint32_t n_out[WAL_NODE_IDS_MAX];
     struct group_set closed; /* The groups whose new requests are held. */
     uint32_t n_closed;
     /* The requests that came back stale, in any order, and the held requests, oldest first. */
@@ -26,7 +26,7 @@ struct queue_routes {
 
 /* These are the reads that wait on their own thread (local_reads.h of the cluster plugin). */
 struct queue_reads {
-    struct request_list waiting[REPLICA_IDS_MAX]; /* For each group, oldest first. */
+    struct request_list waiting[WAL_NODE_IDS_MAX]; /* For each group, oldest first. */
     uint64_t last_ticket;
     /* These atomic members describe the running read, as in struct worker. */
     uint64_t n_steps;
@@ -41,15 +41,15 @@ struct queue_reads {
 };
 
 struct submit_queue {
-    struct replica *replica;
+    struct wal_node *wal_node;
     uint32_t index;
     struct executor *executor;
     struct submit_queue_hooks hooks;
     struct session session; /* Session in which applied commands run. */
     struct reply reply;
     struct group_set dirty; /* Groups that have a non-empty batch. */
-    struct request_list batches[REPLICA_IDS_MAX], done;
-    uint64_t batch_bytes[REPLICA_IDS_MAX];
+    struct request_list batches[WAL_NODE_IDS_MAX], done;
+    uint64_t batch_bytes[WAL_NODE_IDS_MAX];
     /* Number and size of the requests that have not been delivered yet. */
     uint64_t n_in_flight, bytes_in_flight;
     /* Total number of reads served under the lease, without a ReadIndex round. */
@@ -86,11 +86,11 @@ static inline struct client_requests *request_client_slot(const struct request *
  * depth that the queue expects a group to have. */
 static inline uint32_t queue_group_of_slot(const struct submit_queue *queue, uint16_t slot)
 {
-    return queue->routes.of[store_partition_of_slot(queue->replica->store, slot)->index].id;
+    return queue->routes.of[store_partition_of_slot(queue->wal_node->store, slot)->index].id;
 }
 static inline uint32_t queue_depth_of(const struct submit_queue *queue, uint32_t group)
 {
-    return queue->routes.of[queue->replica->groups[group].first_partition].depth;
+    return queue->routes.of[queue->wal_node->groups[group].first_partition].depth;
 }
 /* queue_groups_of() returns the groups to which the queue sends the commands of some partitions. */
 struct group_set queue_groups_of(const struct submit_queue *queue, const struct partition_set *set);

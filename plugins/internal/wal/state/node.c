@@ -1,69 +1,69 @@
-/* This file implements the basic operations on the replica, its groups and group sets. */
+/* This file implements the basic operations on the WAL node, its groups and group sets. */
 #include "plugins/internal/wal/state/node.h"
 
 #include <stdio.h>
 
-void replica_broken(struct replica *r, const struct error *error)
+void wal_node_broken(struct wal_node *w, const struct error *error)
 {
-    pthread_mutex_lock(&r->status_lock);
-    snprintf(r->status.refusal, sizeof r->status.refusal, "%.*s", (int)sizeof r->status.refusal - 1,
+    pthread_mutex_lock(&w->status_lock);
+    snprintf(w->status.refusal, sizeof w->status.refusal, "%.*s", (int)sizeof w->status.refusal - 1,
              error->text);
-    pthread_mutex_unlock(&r->status_lock);
-    __atomic_store_n(&r->stopping, 1, __ATOMIC_RELEASE);
-    r->settings.fatal(r->settings.arg, error);
+    pthread_mutex_unlock(&w->status_lock);
+    __atomic_store_n(&w->stopping, 1, __ATOMIC_RELEASE);
+    w->settings.fatal(w->settings.arg, error);
 }
 
-void replica_set_phase(struct replica *r, enum replica_phase phase)
+void wal_node_set_phase(struct wal_node *w, enum wal_node_phase phase)
 {
-    __atomic_store_n(&r->phase, phase, __ATOMIC_RELEASE);
+    __atomic_store_n(&w->phase, phase, __ATOMIC_RELEASE);
 }
 
-bool replica_ready(const struct replica *r)
+bool wal_node_ready(const struct wal_node *w)
 {
-    return __atomic_load_n(&r->phase, __ATOMIC_ACQUIRE) == REPLICA_READY;
+    return __atomic_load_n(&w->phase, __ATOMIC_ACQUIRE) == WAL_NODE_READY;
 }
 
-enum disk_fault replica_disk_fault(const struct replica *r)
+enum disk_fault wal_node_disk_fault(const struct wal_node *w)
 {
-    if (LOAD_RELAXED(r->disk_stalled)) return DISK_FAULT_STALLED;
-    return replica_ready(r) && !wal_accepts(r->log) ? DISK_FAULT_FULL : DISK_FAULT_NONE;
+    if (LOAD_RELAXED(w->disk_stalled)) return DISK_FAULT_STALLED;
+    return wal_node_ready(w) && !wal_accepts(w->log) ? DISK_FAULT_FULL : DISK_FAULT_NONE;
 }
 
-bool replica_is_blocked(const struct replica *r)
+bool wal_node_is_blocked(const struct wal_node *w)
 {
-    if (r->cluster != NULL) return LOAD_RELAXED(r->majority_at_fault);
-    return replica_disk_fault(r) != DISK_FAULT_NONE;
+    if (w->cluster != NULL) return LOAD_RELAXED(w->majority_at_fault);
+    return wal_node_disk_fault(w) != DISK_FAULT_NONE;
 }
 
 static __attribute__((noinline, cold)) const char *
-describe_refusal(struct replica *r, bool is_stalled, char *buffer, size_t bytes)
+describe_refusal(struct wal_node *w, bool is_stalled, char *buffer, size_t bytes)
 {
-    if (LOAD_RELAXED(r->stopping)) return "MISCONF writes are refused: this node is shutting down";
+    if (LOAD_RELAXED(w->stopping)) return "MISCONF writes are refused: this node is shutting down";
     struct error why;
 
-    if (is_stalled) error_set(&why, LOOM_E_TIMEOUT, REPLICA_STALLED, r->dir);
-    else wal_refusal(r->log, &why);
+    if (is_stalled) error_set(&why, LOOM_E_TIMEOUT, WAL_NODE_STALLED, w->dir);
+    else wal_refusal(w->log, &why);
     snprintf(buffer, bytes,
              "MISCONF cannot append to the WAL (%.*s). Writes are refused until this is resolved; "
              "reads are still served",
-             (int)sizeof r->status.refusal - 1, why.text);
+             (int)sizeof w->status.refusal - 1, why.text);
     return buffer;
 }
 
-const char *replica_refusal(struct replica *r, char *buffer, size_t bytes)
+const char *wal_node_refusal(struct wal_node *w, char *buffer, size_t bytes)
 {
-    bool is_stalled = LOAD_RELAXED(r->disk_stalled);
+    bool is_stalled = LOAD_RELAXED(w->disk_stalled);
 
-    if (wal_accepts(r->log) && !is_stalled && !LOAD_RELAXED(r->stopping)) return NULL;
-    return describe_refusal(r, is_stalled, buffer, bytes);
+    if (wal_accepts(w->log) && !is_stalled && !LOAD_RELAXED(w->stopping)) return NULL;
+    return describe_refusal(w, is_stalled, buffer, bytes);
 }
 
-int replica_write_durably(struct replica *r, struct wal_frame *frames, size_t n,
-                          struct error *error)
+int wal_node_write_durably(struct wal_node *w, struct wal_frame *frames, size_t n,
+                           struct error *error)
 {
-    int rc = wal_append(r->log, frames, n) == 0 ? LOOM_E_IO : wal_flush(r->log, 60000);
+    int rc = wal_append(w->log, frames, n) == 0 ? LOOM_E_IO : wal_flush(w->log, 60000);
 
-    return rc == 0 ? 0 : error_set(error, rc, "cannot write the first WAL record in %s", r->dir);
+    return rc == 0 ? 0 : error_set(error, rc, "cannot write the first WAL record in %s", w->dir);
 }
 
 void id_text(const uint8_t id[16], char ret[ID_TEXT_BYTES])
@@ -84,21 +84,21 @@ bool id_parse(const char *text, uint8_t ret[16])
 
 /* ---- groups ---------------------------------------------------------------------------------- */
 
-int replica_attach_logs(struct replica *r, struct error *error)
+int wal_node_attach_logs(struct wal_node *w, struct error *error)
 {
-    uint32_t n = r->cluster != NULL ? r->map.n_initial : 1, each = store_n_partitions(r->store) / n;
+    uint32_t n = w->cluster != NULL ? w->map.n_initial : 1, each = store_n_partitions(w->store) / n;
 
-    store_log_detach(&r->groups[0].log, r->store);
-    STORE_RELEASE(r->groups[0].log.is_writable, r->cluster == NULL);
+    store_log_detach(&w->groups[0].log, w->store);
+    STORE_RELEASE(w->groups[0].log.is_writable, w->cluster == NULL);
     for (uint32_t i = 0; i < n; i++)
-        if (store_log_attach(&r->groups[i].log, r->store, i * each, each) != 0)
+        if (store_log_attach(&w->groups[i].log, w->store, i * each, each) != 0)
             return error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
     return 0;
 }
 
 void group_hold(struct group *group, uint32_t depth)
 {
-    struct group_map *map = &group->replica->map;
+    struct group_map *map = &group->wal_node->map;
     const struct group_range range = group_map_range(map, group->index, depth);
 
     group_map_learn(map, group->index, depth);
@@ -110,7 +110,7 @@ void group_hold(struct group *group, uint32_t depth)
 
 int group_attach(struct group *group, uint32_t n, struct error *error)
 {
-    struct store *store = group->replica->store;
+    struct store *store = group->wal_node->store;
 
     if (store_log_attach(&group->log, store, group->first_partition, n) != 0)
         return error_set(error, LOOM_E_NOMEM, "cannot open group %u: out of memory", group->index);
@@ -126,52 +126,52 @@ int group_attach(struct group *group, uint32_t n, struct error *error)
 }
 
 /* check_ranges() checks that the groups of a snapshot have each partition exactly once. */
-static int check_ranges(const struct replica *r, const struct snapshot_cut *cut,
+static int check_ranges(const struct wal_node *w, const struct snapshot_cut *cut,
                         struct error *error)
 {
     bool is_held[STORE_PARTITIONS_MAX] = {false};
     uint32_t n_held = 0, n_distinct = 0;
 
     for (const struct snapshot_group *g = cut->groups; g < cut->groups + cut->n_groups; g++) {
-        if (g->group == replica_membership_id(r)) continue;
-        if (r->map.n_initial << g->depth > r->map.n_groups_max)
+        if (g->group == wal_node_membership_id(w)) continue;
+        if (w->map.n_initial << g->depth > w->map.n_groups_max)
             return error_set(error, LOOM_E_CONFIG,
                              "storage.partitions is too small: it allows %u groups, but the groups "
                              "in %s have been split. Set it to at least %u",
-                             r->map.n_groups_max, r->dir, r->map.n_initial << g->depth);
-        if (!group_map_is_valid(&r->map, g->group, g->depth))
+                             w->map.n_groups_max, w->dir, w->map.n_initial << g->depth);
+        if (!group_map_is_valid(&w->map, g->group, g->depth))
             return error_set(error, LOOM_E_CORRUPT,
-                             "invalid snapshot in %s: group %u cannot have depth %u", r->dir,
+                             "invalid snapshot in %s: group %u cannot have depth %u", w->dir,
                              g->group, g->depth);
-        const struct group_range range = group_map_range(&r->map, g->group, g->depth);
+        const struct group_range range = group_map_range(&w->map, g->group, g->depth);
 
         for (uint32_t i = range.first; i < range.first + range.n; i++, n_held++)
             n_distinct += !is_held[i], is_held[i] = true;
     }
-    if (n_held == r->map.n_partitions && n_distinct == n_held) return 0;
+    if (n_held == w->map.n_partitions && n_distinct == n_held) return 0;
     return error_set(error, LOOM_E_CORRUPT,
-                     "invalid snapshot in %s: its groups overlap or leave out some slots", r->dir);
+                     "invalid snapshot in %s: its groups overlap or leave out some slots", w->dir);
 }
 
-int replica_hold_groups(struct replica *r, const struct snapshot_cut *cut, struct error *error)
+int wal_node_hold_groups(struct wal_node *w, const struct snapshot_cut *cut, struct error *error)
 {
-    int rc = cut != NULL ? check_ranges(r, cut, error) : 0;
+    int rc = cut != NULL ? check_ranges(w, cut, error) : 0;
 
-    for (uint32_t i = 0; rc == 0 && i < replica_ids_max(r); i++) {
-        struct group *group = &r->groups[i];
+    for (uint32_t i = 0; rc == 0 && i < wal_node_ids_max(w); i++) {
+        struct group *group = &w->groups[i];
 
-        store_log_detach(&group->log, r->store);
+        store_log_detach(&group->log, w->store);
         STORE_RELAXED(group->depth, 0);
         STORE_RELAXED(group->n_partitions, 0);
         memset(group->splits, 0, sizeof group->splits);
         group->has_left = false;
     }
-    for (uint32_t i = 0; rc == 0 && i < (cut != NULL ? cut->n_groups : r->map.n_initial); i++) {
+    for (uint32_t i = 0; rc == 0 && i < (cut != NULL ? cut->n_groups : w->map.n_initial); i++) {
         const struct snapshot_group first = {.group = (uint16_t)i};
         const struct snapshot_group *g = cut != NULL ? &cut->groups[i] : &first;
-        struct group *group = &r->groups[g->group];
+        struct group *group = &w->groups[g->group];
 
-        if (g->group == replica_membership_id(r)) continue;
+        if (g->group == wal_node_membership_id(w)) continue;
         group_hold(group, g->depth);
         memcpy(group->splits, g->splits, sizeof group->splits);
         group->has_left = g->has_left;
@@ -205,7 +205,7 @@ void group_clear_sections(struct group *group)
 
 void group_clear_partition(struct group *group, uint32_t i)
 {
-    struct partition *p = store_partition(group->replica->store, group->first_partition + i);
+    struct partition *p = store_partition(group->wal_node->store, group->first_partition + i);
 
     partition_apply(p, 0); /* No key is looked up, so the time is irrelevant. */
     partition_clear(p, -1);
@@ -215,7 +215,7 @@ void group_clear_partition(struct group *group, uint32_t i)
 /* No leader prevents the growth, because it evicts other keys than this member has. */
 bool group_keeps_rest(struct group *group)
 {
-    if (group->keeps_rest && load_is_tight(0) && load_exceeds_limit(group->replica->store)) {
+    if (group->keeps_rest && load_is_tight(0) && load_exceeds_limit(group->wal_node->store)) {
         STORE_RELAXED(group->keeps_rest, false);
         for (uint32_t i = 0; i < group->n_partitions; i++) group_clear_partition(group, i);
     }
@@ -244,5 +244,5 @@ uint32_t group_set_next(const struct group_set *set, uint32_t i)
         if (w == i / 64) bits &= ~0ull << (i % 64);
         if (bits != 0) return w * 64 + (uint32_t)__builtin_ctzll(bits);
     }
-    return REPLICA_IDS_MAX;
+    return WAL_NODE_IDS_MAX;
 }

@@ -1,5 +1,5 @@
-/* This header defines the node's replicated state: struct replica and its groups. All higher layers
- * of wal and cluster operate on these structs. */
+/* This header defines the node's replicated state: struct wal_node and its groups. All higher
+ * layers of wal and cluster operate on these structs. */
 #ifndef PLUGINS_INTERNAL_WAL_STATE_NODE_H
 #define PLUGINS_INTERNAL_WAL_STATE_NODE_H
 
@@ -14,7 +14,6 @@
 #include "plugins/internal/wal/records/load_eviction.h"
 #include "plugins/internal/wal/records/raft_config.h"
 #include "plugins/internal/wal/records/versions.h"
-#include "plugins/internal/wal/replica.h"
 #include "plugins/internal/wal/state/dedup.h"
 #include "plugins/internal/wal/state/group_map.h"
 #include "plugins/internal/wal/state/replies.h"
@@ -22,8 +21,9 @@
 #include "plugins/internal/wal/state/sequencer.h"
 #include "plugins/internal/wal/state/stage.h"
 #include "plugins/internal/wal/state/write_wait.h"
+#include "plugins/internal/wal/wal_node.h"
 
-#define GROUP_SET_WORDS ((REPLICA_IDS_MAX + 63) / 64)
+#define GROUP_SET_WORDS ((WAL_NODE_IDS_MAX + 63) / 64)
 
 /* A group_set is a bit set of group ids. */
 struct group_set {
@@ -42,7 +42,7 @@ static inline bool group_set_has(const struct group_set *set, uint32_t i)
     return set->bits[i / 64] >> (i % 64) & 1;
 }
 uint32_t group_set_count(const struct group_set *set);
-/* group_set_next() returns the lowest index in the set that is at least i, or REPLICA_IDS_MAX if
+/* group_set_next() returns the lowest index in the set that is at least i, or WAL_NODE_IDS_MAX if
  * there is none. */
 uint32_t group_set_next(const struct group_set *set, uint32_t i);
 
@@ -101,7 +101,7 @@ struct worker {
  * command runs. The members marked [worker] belong to the group's worker instead. */
 struct group {
     pthread_mutex_t lock;
-    struct replica *replica;
+    struct wal_node *wal_node;
     uint16_t index; /* The group's id (group_map.h). */
     /* The depth and the partitions that the group holds on this node (see group_hold()).
      * n_partitions is 0 for the membership group, and for a child that this node has not opened.
@@ -177,8 +177,8 @@ struct wal_limits {
 #define WAL_LIMITS_NONE                                                                            \
     ((struct wal_limits){UINT64_MAX, UINT64_MAX, UINT64_MAX, UINT64_MAX, 0, 0, 0})
 
-struct replica {
-    struct replica_settings settings;
+struct wal_node {
+    struct wal_node_settings settings;
     char *dir, *node_id;
     struct disk *disk;
     struct store *store;
@@ -190,8 +190,8 @@ struct replica {
     size_t config_bytes;
     struct group_map map;
     enum wal_sync sync;   /* The fsync policy (relaxed atomic). */
-    struct group *groups; /* Indexed by id. It has replica_ids_max() elements. */
-    struct submit_queue *queues[REPLICA_QUEUES_MAX];
+    struct group *groups; /* Indexed by id. It has wal_node_ids_max() elements. */
+    struct submit_queue *queues[WAL_NODE_QUEUES_MAX];
     uint32_t n_queues;
     /* The active command epochs. Access them with epochs_load() and epochs_raise(). */
     struct epochs epochs;
@@ -208,7 +208,7 @@ struct replica {
     struct load_eviction eviction; /* The evictions of the recovery. */
     uint64_t recovered_from;       /* WAL position of the snapshot that recovery loaded, or 0. */
     uint64_t sequence; /* Sequence number of the newest snapshot. The snapshotter owns it. */
-    struct replica_status status; /* Protected by status_lock. */
+    struct wal_node_status status; /* Protected by status_lock. */
     /* Start of the running snapshot, by clock_boot_ms(). Protected by status_lock. */
     uint64_t snapshot_began_ms;
     pthread_mutex_t status_lock;
@@ -226,38 +226,41 @@ struct replica {
     struct cluster *cluster; /* NULL on a standalone node. */
 };
 
-static inline uint32_t replica_membership_id(const struct replica *r) { return r->map.n_initial; }
-/* replica_n_groups() returns the number of data groups. While groups are being split, it includes
+static inline uint32_t wal_node_membership_id(const struct wal_node *w) { return w->map.n_initial; }
+/* wal_node_n_groups() returns the number of data groups. While groups are being split, it includes
  * the children that the current doubling has yet to create. It can rise at any time. */
-static inline uint32_t replica_n_groups(const struct replica *r)
+static inline uint32_t wal_node_n_groups(const struct wal_node *w)
 {
-    return __atomic_load_n(&r->map.n_groups, __ATOMIC_ACQUIRE);
+    return __atomic_load_n(&w->map.n_groups, __ATOMIC_ACQUIRE);
 }
-/* The ids of those groups and of the membership group are 0 to replica_n_ids() - 1. It never
- * exceeds replica_ids_max(), which is the size for arrays that are indexed by id. */
-static inline uint32_t replica_n_ids(const struct replica *r) { return replica_n_groups(r) + 1; }
-static inline uint32_t replica_ids_max(const struct replica *r) { return r->map.n_groups_max + 1; }
-static inline bool replica_is_data_group(const struct replica *r, uint32_t id)
+/* The ids of those groups and of the membership group are 0 to wal_node_n_ids() - 1. It never
+ * exceeds wal_node_ids_max(), which is the size for arrays that are indexed by id. */
+static inline uint32_t wal_node_n_ids(const struct wal_node *w) { return wal_node_n_groups(w) + 1; }
+static inline uint32_t wal_node_ids_max(const struct wal_node *w)
 {
-    return id != replica_membership_id(r) && id < replica_n_ids(r);
+    return w->map.n_groups_max + 1;
 }
-/* DATA_GROUPS_EACH() loops over the ids of the groups that replica_n_groups() counts. */
-#define DATA_GROUPS_EACH(i, r)                                                                     \
-    for (uint32_t i = 0; i < replica_n_ids(r); i += 1 + (i + 1 == replica_membership_id(r)))
+static inline bool wal_node_is_data_group(const struct wal_node *w, uint32_t id)
+{
+    return id != wal_node_membership_id(w) && id < wal_node_n_ids(w);
+}
+/* DATA_GROUPS_EACH() loops over the ids of the groups that wal_node_n_groups() counts. */
+#define DATA_GROUPS_EACH(i, w)                                                                     \
+    for (uint32_t i = 0; i < wal_node_n_ids(w); i += 1 + (i + 1 == wal_node_membership_id(w)))
 
-static inline bool replica_lacks_keys(const struct replica *r)
+static inline bool wal_node_lacks_keys(const struct wal_node *w)
 {
-    for (uint32_t i = 0; r->cluster != NULL && i < replica_ids_max(r); i++)
-        if (LOAD_ACQUIRE(r->groups[i].lacks_keys)) return true;
+    for (uint32_t i = 0; w->cluster != NULL && i < wal_node_ids_max(w); i++)
+        if (LOAD_ACQUIRE(w->groups[i].lacks_keys)) return true;
     return false;
 }
-#define REPLICA_LACKS_KEYS "this node waits for a copy of its keys that fits in its memory"
+#define WAL_NODE_LACKS_KEYS "this node waits for a copy of its keys that fits in its memory"
 
-/* replica_writes_wait() returns true while new writes must wait for a snapshot to shorten the
+/* wal_node_writes_wait() returns true while new writes must wait for a snapshot to shorten the
  * WAL. */
-static inline bool replica_writes_wait(const struct replica *r)
+static inline bool wal_node_writes_wait(const struct wal_node *w)
 {
-    return wal_position(r->log) > LOAD_RELAXED(r->limits.writes_until);
+    return wal_position(w->log) > LOAD_RELAXED(w->limits.writes_until);
 }
 
 /* group_hold() makes a data group the holder of its range at the given depth, and updates the
@@ -267,14 +270,14 @@ static inline bool replica_writes_wait(const struct replica *r)
 void group_hold(struct group *group, uint32_t depth);
 
 /* These functions return the holder of a partition or slot, which is not always its route. */
-static inline struct group *group_of_partition(struct replica *r, uint32_t partition)
+static inline struct group *group_of_partition(struct wal_node *w, uint32_t partition)
 {
-    return &r->groups[__atomic_load_n(&r->map.holders[partition], __ATOMIC_ACQUIRE)];
+    return &w->groups[__atomic_load_n(&w->map.holders[partition], __ATOMIC_ACQUIRE)];
 }
 
-static inline struct group *group_of_slot(struct replica *r, uint16_t slot)
+static inline struct group *group_of_slot(struct wal_node *w, uint16_t slot)
 {
-    return group_of_partition(r, store_partition_of_slot(r->store, slot)->index);
+    return group_of_partition(w, store_partition_of_slot(w->store, slot)->index);
 }
 
 /* group_timestamp() moves the group's clock forward to now_ms and returns it. Any thread may call
@@ -296,36 +299,37 @@ bool group_keeps_rest(struct group *group);
 /* group_clear() empties all sections and partitions of the group during recovery. */
 void group_clear(struct group *group);
 
-/* replica_attach_logs() gives each group of a cluster its own log. On a standalone node, all
+/* wal_node_attach_logs() gives each group of a cluster its own log. On a standalone node, all
  * partitions share the log of group 0. Call it during initialization. */
-int replica_attach_logs(struct replica *r, struct error *error);
+int wal_node_attach_logs(struct wal_node *w, struct error *error);
 
 /* group_attach() connects the n partitions from the group's first one on to its log, versions and
  * metadata. It takes their locks, and fails with LOOM_E_NOMEM. The caller is the worker of their
  * present holder, or is the recovery. */
 int group_attach(struct group *group, uint32_t n, struct error *error);
-/* replica_hold_groups() gives the groups of a cluster the ranges that a snapshot records, or their
+/* wal_node_hold_groups() gives the groups of a cluster the ranges that a snapshot records, or their
  * first ranges if cut is NULL. Recovery calls it while the store is empty.
  * Errors: LOOM_E_CONFIG if the store has too few partitions, LOOM_E_CORRUPT, LOOM_E_NOMEM. */
-int replica_hold_groups(struct replica *r, const struct snapshot_cut *cut, struct error *error);
+int wal_node_hold_groups(struct wal_node *w, const struct snapshot_cut *cut, struct error *error);
 
-/* replica_broken() reports an error after which the node cannot continue. It calls
+/* wal_node_broken() reports an error after which the node cannot continue. It calls
  * settings.fatal(). Any thread may call it. */
-void replica_broken(struct replica *r, const struct error *error);
-void replica_set_phase(struct replica *r, enum replica_phase phase);
+void wal_node_broken(struct wal_node *w, const struct error *error);
+void wal_node_set_phase(struct wal_node *w, enum wal_node_phase phase);
 /* The reason why a node with a stalled disk refuses writes. The argument is the data directory. */
-#define REPLICA_STALLED                                                                            \
+#define WAL_NODE_STALLED                                                                           \
     "disk stalled: an operation in %.150s does not return. Check the device and the kernel's log"
-/* replica_is_blocked() returns true if disk faults keep this node's writes from being committed. */
-bool replica_is_blocked(const struct replica *r);
-/* replica_refusal() returns the error reply for writes if they are currently refused, and otherwise
- * NULL. It may format the reply in buffer. */
-const char *replica_refusal(struct replica *r, char *buffer, size_t bytes);
+/* wal_node_is_blocked() returns true if disk faults keep this node's writes from being
+ * committed. */
+bool wal_node_is_blocked(const struct wal_node *w);
+/* wal_node_refusal() returns the error reply for writes if they are currently refused, and
+ * otherwise NULL. It may format the reply in buffer. */
+const char *wal_node_refusal(struct wal_node *w, char *buffer, size_t bytes);
 
-/* replica_write_durably() appends frames to the WAL as one atomic batch and waits until they are
+/* wal_node_write_durably() appends frames to the WAL as one atomic batch and waits until they are
  * durable. It is used when a group starts. */
-int replica_write_durably(struct replica *r, struct wal_frame *frames, size_t n,
-                          struct error *error);
+int wal_node_write_durably(struct wal_node *w, struct wal_frame *frames, size_t n,
+                           struct error *error);
 
 /* id_text() formats a disk's UUID or a cluster id as 32 hex digits. id_parse() parses that form and
  * returns false if the text is invalid. */

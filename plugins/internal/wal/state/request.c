@@ -207,7 +207,7 @@ static void conclude_exec(struct request *request, struct session *session)
 {
     struct reply executed = {0}, complete = {0};
     const struct call exec = {.executor = request->queue->executor,
-                              .store = request->queue->replica->store,
+                              .store = request->queue->wal_node->store,
                               .session = session,
                               .reply = &complete,
                               .now_ms = clock_unix_ms()};

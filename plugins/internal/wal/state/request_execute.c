@@ -67,9 +67,9 @@ static bool may_try_again(const struct reply *reply)
 
 /* execute_once() runs the command that a LOOM.ONCE wraps only if the token is new, and otherwise
  * returns the stored reply. */
-static void execute_once(struct replica *r, struct call *call, struct store_key *key)
+static void execute_once(struct wal_node *w, struct call *call, struct store_key *key)
 {
-    struct request_dedup *dedup = &group_of_slot(r, key->slot)->dedup;
+    struct request_dedup *dedup = &group_of_slot(w, key->slot)->dedup;
     struct loom_slice token = call->argv[1], stored;
     uint8_t proto = call->session->proto;
     struct call inner;
@@ -79,7 +79,7 @@ static void execute_once(struct replica *r, struct call *call, struct store_key 
         reply_error(call->reply, "%s", why);
     } else if (dedup_find(dedup, token, call->now_ms, &stored)) {
         dedup_reply(call->reply, proto, stored);
-    } else if (dedup->bytes > headroom_part(4 * replica_n_groups(r), MEM_STEP_BYTES, UINT64_MAX)) {
+    } else if (dedup->bytes > headroom_part(4 * wal_node_n_groups(w), MEM_STEP_BYTES, UINT64_MAX)) {
         reply_error(call->reply,
                     "OOM the tokens of LOOM.ONCE do not fit in server.process_memory_max. "
                     "Try again when some have expired");
@@ -228,16 +228,16 @@ static __attribute__((noinline, cold)) int mismatched_db(const struct store *sto
     return dbs != 0 ? __builtin_ctz(dbs) : -1;
 }
 
-static void execute_command(struct replica *r, struct request *request, struct call *call)
+static void execute_command(struct wal_node *w, struct request *request, struct call *call)
 {
     struct store_key *key = request->hashed ? &request->key : NULL;
     uint64_t start_ns = execute_timer_start(call->executor, request->command);
 
-    int db = store_mismatched(r->store) != 0 ? mismatched_db(r->store, request) : -1;
+    int db = store_mismatched(w->store) != 0 ? mismatched_db(w->store, request) : -1;
     bool was_refusable = mem_set_refusable(true);
 
     if (db >= 0) reply_error(call->reply, REQUEST_MISMATCHED, db, db);
-    else if (key != NULL && dedup_is_command(request->command)) execute_once(r, call, key);
+    else if (key != NULL && dedup_is_command(request->command)) execute_once(w, call, key);
     else if (key != NULL) execute_detached(call->executor, call, key);
     else if (request->is_attempt) execute_attempt(request, call);
     else execute_unhashed(request, call);
@@ -245,16 +245,16 @@ static void execute_command(struct replica *r, struct request *request, struct c
     request->took_ns = execute_timer_ns(call->executor, request->command, start_ns);
 }
 
-static void execute_uploaded(struct replica *r, struct request *request, struct staged *upload,
+static void execute_uploaded(struct wal_node *w, struct request *request, struct staged *upload,
                              struct call *call)
 {
-    struct stage *stage = &group_of_partition(r, request->first_partition)->stage;
+    struct stage *stage = &group_of_partition(w, request->first_partition)->stage;
     struct effects *fx = effects_current;
     int rc = stage_fill(stage, upload, call, request->transaction);
 
     effects_add(fx, &(struct effect_record){.kind = EFFECT_UPLOAD, .number = request->upload});
     if (rc == 0) rc = staged_name(upload, &fx->named, &fx->n_named);
-    if (stage_succeeded(call, rc)) execute_command(r, request, call);
+    if (stage_succeeded(call, rc)) execute_command(w, request, call);
     fx->n_named = 0;
     stage_release(stage);
 }
@@ -278,7 +278,7 @@ call_of_request(struct submit_queue *queue, const struct request *request, uint6
     else pending_reply_begin(&queue->reply, request->proto);
     return (struct call){.command = request->command,
                          .executor = queue->executor,
-                         .store = queue->replica->store,
+                         .store = queue->wal_node->store,
                          .session = session,
                          .reply = &queue->reply,
                          .argc = request->argc,
@@ -294,16 +294,16 @@ call_of_request(struct submit_queue *queue, const struct request *request, uint6
 void request_execute(struct submit_queue *queue, struct request *request, struct staged *upload,
                      uint64_t now_ms)
 {
-    struct replica *r = queue->replica;
+    struct wal_node *w = queue->wal_node;
     const struct store_writer outer = store_writer;
     struct call call = call_of_request(queue, request, now_ms);
 
     request->has_written = request->logged;
     if (request->chunk_bytes != 0)
-        execute_chunk(&group_of_partition(r, request->first_partition)->stage,
+        execute_chunk(&group_of_partition(w, request->first_partition)->stage,
                       request_chunk(request), &call);
-    else if (request->upload != 0) execute_uploaded(r, request, upload, &call);
-    else execute_command(r, request, &call);
+    else if (request->upload != 0) execute_uploaded(w, request, upload, &call);
+    else execute_command(w, request, &call);
     queue->session.permissions = NULL;
     store_writer = outer;
 }
@@ -311,7 +311,7 @@ void request_execute(struct submit_queue *queue, struct request *request, struct
 bool request_read_if(struct submit_queue *queue, struct request *request, uint64_t now_ms,
                      struct read_condition *condition)
 {
-    const struct store *store = queue->replica->store;
+    const struct store *store = queue->wal_node->store;
 
     if (store_mismatched(store) != 0 && mismatched_db(store, request) >= 0) return false;
     const struct store_writer outer = store_writer;
@@ -350,7 +350,7 @@ uint64_t request_hazard(const struct request *request, const struct store_log *l
         struct loom_slice name = request->argv[key_positions_at(&positions, i)];
 
         if (name.len > STORE_KEY_MAX) continue;
-        store_key_make(request->queue->replica->store, name, request->db, &key);
+        store_key_make(request->queue->wal_node->store, name, request->db, &key);
         uint64_t batch = hazard_of(&key);
 
         if (batch > newest) newest = batch;

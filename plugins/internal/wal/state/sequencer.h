@@ -14,8 +14,8 @@
 #ifndef PLUGINS_INTERNAL_WAL_STATE_SEQUENCER_H
 #define PLUGINS_INTERNAL_WAL_STATE_SEQUENCER_H
 
-#include "plugins/internal/wal/replica.h"
 #include "plugins/internal/wal/state/request.h"
+#include "plugins/internal/wal/wal_node.h"
 
 struct checkpoint_records;
 struct cluster;
@@ -25,7 +25,7 @@ struct raft;
 
 /* These functions rebuild the groups' Raft logs during recovery (cluster/node/history.h). */
 struct history_ops {
-    struct history *(*open)(struct replica *r, struct error *error);
+    struct history *(*open)(struct wal_node *w, struct error *error);
     int (*begin)(struct history *history, const struct snapshot_group *group, bool from_other_node,
                  struct error *error);
     int (*frame)(struct history *history, const struct wal_frame *frame, bool last,
@@ -100,7 +100,7 @@ struct sequencer {
 
 extern const struct sequencer sequencer_standalone, sequencer_replicated;
 
-/* replica_sequencer() returns the node's sequencer. Any thread may call it. */
-const struct sequencer *replica_sequencer(const struct replica *r);
+/* wal_node_sequencer() returns the node's sequencer. Any thread may call it. */
+const struct sequencer *wal_node_sequencer(const struct wal_node *w);
 
 #endif

@@ -99,7 +99,7 @@ struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
     request->permissions = permissions;
     if (permissions != NULL) request->bytes += permissions->text.len;
     *ret_groups = queue_groups_of(queue, &partitions);
-    if (group_set_next(ret_groups, 0) == REPLICA_IDS_MAX) group_set_add(ret_groups, 0);
+    if (group_set_next(ret_groups, 0) == WAL_NODE_IDS_MAX) group_set_add(ret_groups, 0);
     request->follows = call->session->waiting != SESSION_CLEAR;
     /* Later commands depend on the local commands, such as SELECT. */
     request->concludes = transaction_has_local_commands(t);
@@ -121,7 +121,7 @@ void submit_queue_flush(struct submit_queue *queue, uint32_t i, uint64_t now_ms)
     /* A full batch is flushed in the middle of a client's command, but holds those of others. */
     bool was_refusable = mem_set_refusable(false);
 
-    queue->replica->sequencer->submit(queue, &queue->replica->groups[i], &requests);
+    queue->wal_node->sequencer->submit(queue, &queue->wal_node->groups[i], &requests);
     mem_set_refusable(was_refusable);
 }
 

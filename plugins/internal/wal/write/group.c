@@ -23,9 +23,9 @@ void group_refuse_all(struct submit_queue *queue, struct request *requests)
 /* The WAL, the log cache and the links make further copies, so the batches get only an eighth. */
 uint64_t group_window_bytes(const struct group *group)
 {
-    const struct replica *r = group->replica;
+    const struct wal_node *w = group->wal_node;
 
-    return headroom_part(8 * (r->cluster != NULL ? replica_n_groups(r) : 1), WINDOW_BYTES_MIN,
+    return headroom_part(8 * (w->cluster != NULL ? wal_node_n_groups(w) : 1), WINDOW_BYTES_MIN,
                          WINDOW_BYTES_MAX);
 }
 
@@ -48,20 +48,20 @@ static uint32_t copy_share(struct group *group)
     POOLS_EACH (i, share->limited) group->open_share.of[i] = share->of[i];
     if (!share->is_one_of_many) return 0;
     POOLS_EACH (i, share->limited) {
-        struct pool_usage usage = pool_usage(store_pool_at(group->replica->store, i),
+        struct pool_usage usage = pool_usage(store_pool_at(group->wal_node->store, i),
                                              group->first_partition, group->n_partitions);
 
         group->open_share.of[i].opened_bytes = usage.bytes;
         group->open_share.of[i].opened_items = usage.items;
     }
     POOLS_EACH (i, share_current_pools(group, share) & (share->limited | 1u << POOL_SHARED))
-        if (pool_evicts(store_pool_at(group->replica->store, i))) replaced |= 1u << i;
+        if (pool_evicts(store_pool_at(group->wal_node->store, i))) replaced |= 1u << i;
     return replaced;
 }
 
 bool group_open_batch(struct submit_queue *queue, struct group *group)
 {
-    struct replica *r = group->replica;
+    struct wal_node *w = group->wal_node;
     struct write_batch *batch =
         group->spares != NULL ? group->spares : mem_zalloc(MEM_LOG, sizeof *batch);
 
@@ -69,20 +69,20 @@ bool group_open_batch(struct submit_queue *queue, struct group *group)
     if (batch == NULL) return false;
     if (batch == group->spares) group->spares = batch->next, group->n_spares--;
     *batch = (struct write_batch){.effects = batch->effects,
-                                  .epochs = epochs_load(&r->epochs),
+                                  .epochs = epochs_load(&w->epochs),
                                   .requests.last = &batch->requests.first,
                                   .reads.last = &batch->reads.first,
                                   .waiting.last = &batch->waiting.first,
                                   .start_ms = group_timestamp(group, queue->now_ms)};
     struct effects *fx = &batch->effects;
 
-    fx->store = r->store;
+    fx->store = w->store;
     fx->log = &group->log;
     fx->number = ++group->last_batch;
     fx->first_partition = group->first_partition;
-    fx->n_partitions = r->cluster != NULL ? group->n_partitions : store_n_partitions(r->store);
-    fx->logs_events = r->cluster != NULL;
-    fx->ignores_limit = r->cluster != NULL ? copy_share(group) : 0;
+    fx->n_partitions = w->cluster != NULL ? group->n_partitions : store_n_partitions(w->store);
+    fx->logs_events = w->cluster != NULL;
+    fx->ignores_limit = w->cluster != NULL ? copy_share(group) : 0;
     log_entry_begin(fx, &batch->epochs);
     batch->head_bytes = fx->redo.bytes;
     group->open = batch;
@@ -188,7 +188,7 @@ void group_release_batch(struct submit_queue *queue, struct group *group)
     effects_send_held(&batch->effects);
     if (batch->effects.flushed != NULL) flush_release(&batch->effects, 0);
     remove_oldest(group);
-    __atomic_fetch_add(&group->replica->applied, request_count(requests), __ATOMIC_RELAXED);
+    __atomic_fetch_add(&group->wal_node->applied, request_count(requests), __ATOMIC_RELAXED);
     request_deliver_all(queue, requests);
 }
 
@@ -227,7 +227,7 @@ int group_undo_batches(struct group *group)
         batch->is_undone = true;
         batch->older = newest;
         newest = batch;
-        __atomic_fetch_add(&group->replica->n_undone, 1, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&group->wal_node->n_undone, 1, __ATOMIC_RELAXED);
     }
     if (newest == NULL) return 0;
     pthread_mutex_unlock(&group->lock);

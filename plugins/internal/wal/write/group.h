@@ -109,7 +109,7 @@ static inline void group_applied(struct group *group, uint64_t index)
 {
     __atomic_store_n(&group->applied, index, __ATOMIC_RELEASE);
     METRIC_ADD(group->n_entries, 1);
-    __atomic_fetch_add(&group->replica->entries_since_snapshot, 1, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&group->wal_node->entries_since_snapshot, 1, __ATOMIC_RELAXED);
 }
 
 /* group_refuse_all() completes requests with the error for exhausted memory. */

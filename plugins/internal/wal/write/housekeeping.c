@@ -21,7 +21,7 @@ bool housekeeping_request(struct submit_queue *queue, struct group *group, uint3
 
 void housekeeping_trim(struct submit_queue *queue, struct group *group)
 {
-    if (replica_ready(group->replica) && replica_disk_fault(group->replica) == DISK_FAULT_NONE)
+    if (wal_node_ready(group->wal_node) && wal_node_disk_fault(group->wal_node) == DISK_FAULT_NONE)
         housekeeping_request(queue, group, TRIM_BUDGET_US);
 }
 

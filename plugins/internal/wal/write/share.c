@@ -25,7 +25,7 @@ struct amount {
 
 static struct pool *group_pool(const struct group *group, uint32_t index)
 {
-    return store_pool_at(group->replica->store, index);
+    return store_pool_at(group->wal_node->store, index);
 }
 
 static struct pool_usage group_usage(const struct group *group, uint32_t pool)
@@ -55,7 +55,7 @@ static struct amount excess_over(const struct group *group, const struct group_s
  * go with that change come only a moment later. */
 static bool awaits_levels(const struct group *group, const struct group_share *share, uint32_t pool)
 {
-    const struct store *store = group->replica->store;
+    const struct store *store = group->wal_node->store;
 
     return (!share->of[pool].has_grace && store_restore_phase(store) == RESTORE_LOADED) ||
            share->of[pool].evicts < LOAD_RELAXED(store_partition(store, 0)->parts[pool]->evicts);
@@ -100,7 +100,7 @@ void share_sample(struct group *group, uint64_t index, uint64_t term)
     struct size_sample *sample = &sizes->all[sizes->newest];
 
     *sample = (struct size_sample){.index = index, .term = term};
-    POOLS_EACH (i, store_pools(group->replica->store))
+    POOLS_EACH (i, store_pools(group->wal_node->store))
         sample->bytes[i] = group_usage(group, i).bytes;
 }
 
@@ -139,7 +139,7 @@ void share_trim(struct group *group, uint64_t n_most)
 
 static uint32_t grown_pools(const struct group *group)
 {
-    const struct store *store = group->replica->store;
+    const struct store *store = group->wal_node->store;
     uint32_t pools = 0;
 
     if (store_pools(store) == 1u << POOL_SHARED) return 1u << POOL_SHARED;

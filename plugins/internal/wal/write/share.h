@@ -23,7 +23,7 @@
 static inline uint32_t share_current_pools(const struct group *group,
                                            const struct group_share *share)
 {
-    uint32_t pools = store_pools(group->replica->store);
+    uint32_t pools = store_pools(group->wal_node->store);
 
     return pools == share->pools ? pools : pools & ~(1u << POOL_SHARED);
 }

@@ -25,36 +25,36 @@ static void list_clear(struct request_list *list)
     list->last = &list->first;
 }
 
-struct submit_queue *submit_queue_open(struct replica *replica, struct executor *executor,
+struct submit_queue *submit_queue_open(struct wal_node *wal_node, struct executor *executor,
                                        const struct submit_queue_hooks *hooks, struct error *error)
 {
     struct submit_queue *queue = mem_zalloc(MEM_OTHER, sizeof *queue);
 
-    ASSERT(replica->n_queues < REPLICA_QUEUES_MAX);
+    ASSERT(wal_node->n_queues < WAL_NODE_QUEUES_MAX);
     if (queue == NULL) {
         error_set(error, LOOM_E_NOMEM,
                   "cannot open the submit queue of an I/O thread: out of memory");
         return NULL;
     }
-    queue->replica = replica;
+    queue->wal_node = wal_node;
     queue->executor = executor;
-    executor->epochs = &replica->epochs;
+    executor->epochs = &wal_node->epochs;
     queue->hooks = *hooks;
     session_init(&queue->session, 0);
     queue->session.authenticated = true;
-    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) list_clear(&queue->batches[i]);
-    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) list_clear(&queue->reads.waiting[i]);
+    for (uint32_t i = 0; i < WAL_NODE_IDS_MAX; i++) list_clear(&queue->batches[i]);
+    for (uint32_t i = 0; i < WAL_NODE_IDS_MAX; i++) list_clear(&queue->reads.waiting[i]);
     list_clear(&queue->done);
     list_clear(&queue->inbox);
     list_clear(&queue->routes.held);
-    queue->routes.version = group_map_copy_routes(&replica->map, queue->routes.of);
+    queue->routes.version = group_map_copy_routes(&wal_node->map, queue->routes.of);
     queue_count_groups(queue);
     mutex_init_adaptive(&queue->inbox_lock);
     queue->open = queue->is_worker = true;
     queue->batch = 1;
-    queue->index = replica->n_queues;
-    replica->queues[queue->index] = queue;
-    __atomic_store_n(&replica->n_queues, queue->index + 1, __ATOMIC_RELEASE);
+    queue->index = wal_node->n_queues;
+    wal_node->queues[queue->index] = queue;
+    __atomic_store_n(&wal_node->n_queues, queue->index + 1, __ATOMIC_RELEASE);
     return queue;
 }
 
@@ -67,8 +67,8 @@ static void free_all(struct request_list *list)
 void submit_queue_close(struct submit_queue *queue)
 {
     if (queue == NULL) return;
-    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) free_all(&queue->batches[i]);
-    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) free_all(&queue->reads.waiting[i]);
+    for (uint32_t i = 0; i < WAL_NODE_IDS_MAX; i++) free_all(&queue->batches[i]);
+    for (uint32_t i = 0; i < WAL_NODE_IDS_MAX; i++) free_all(&queue->reads.waiting[i]);
     free_all(&queue->done);
     free_all(&queue->routes.held);
     request_free_all(queue->routes.stale);
@@ -121,7 +121,7 @@ enum execute_action submit_queue_propose(struct submit_queue *queue, struct call
     if (call->session->in_steps) return EXECUTE_HOLD;
     if (dedup_is_command(call->command) && refuses_wrapped(queue, call, ret)) return EXECUTE_TAKEN;
     if (exec_needs_recovery(call)) return submit_queue_refuse(queue, call, REQUEST_LOADING, ret);
-    return queue->replica->sequencer->propose(queue, call, key, ret);
+    return queue->wal_node->sequencer->propose(queue, call, key, ret);
 }
 
 /* ---- delivering ------------------------------------------------------------------------------ */
@@ -129,10 +129,10 @@ enum execute_action submit_queue_propose(struct submit_queue *queue, struct call
 /* Recovery also changes the routes when it replays a split, but owns the groups and the WAL. */
 static bool must_reroute(const struct submit_queue *queue)
 {
-    const struct replica *r = queue->replica;
+    const struct wal_node *w = queue->wal_node;
 
-    return (queue->routes.n_closed > 0 || queue->routes.version != LOAD_RELAXED(r->map.version)) &&
-           r->sequencer->reroute != NULL && replica_ready(r);
+    return (queue->routes.n_closed > 0 || queue->routes.version != LOAD_RELAXED(w->map.version)) &&
+           w->sequencer->reroute != NULL && wal_node_ready(w);
 }
 
 static void deliver_one(struct submit_queue *queue, struct request *request)
@@ -153,7 +153,7 @@ static void deliver_one(struct submit_queue *queue, struct request *request)
     /* After a split, a part can itself consist of parts. */
     while (request != NULL && request->origin != REQUEST_OF_CLIENT &&
            request->origin != REQUEST_OF_PEER)
-        request = queue->replica->sequencer->part_done(queue, request);
+        request = queue->wal_node->sequencer->part_done(queue, request);
     if (request != NULL) queue->hooks.done(queue->hooks.arg, request);
 }
 
@@ -162,9 +162,9 @@ static void deliver_one(struct submit_queue *queue, struct request *request)
  * then stay in the queue. The next tick, or newly freed space, triggers a retry. */
 void submit_queue_deliver(struct submit_queue *queue)
 {
-    struct replica *r = queue->replica;
+    struct wal_node *w = queue->wal_node;
 
-    if (replica_ready(r) && wal_write_soon(r->log) != 0) return;
+    if (wal_node_ready(w) && wal_write_soon(w->log) != 0) return;
     do {
         struct request *requests = queue->done.first;
 
@@ -172,7 +172,7 @@ void submit_queue_deliver(struct submit_queue *queue)
         ASSERT(requests == NULL || (requests->queue == queue && queue->n_in_flight > 0));
         list_clear(&queue->done);
         while (requests != NULL) deliver_one(queue, request_pop(&requests));
-        if (must_reroute(queue)) r->sequencer->reroute(queue);
+        if (must_reroute(queue)) w->sequencer->reroute(queue);
     } while (queue->done.first != NULL);
 }
 
@@ -182,9 +182,9 @@ void submit_queue_deliver(struct submit_queue *queue)
  * groups, and then starts collecting. */
 static bool collects_wakeups(const struct submit_queue *queue)
 {
-    const struct replica *r = queue->replica;
+    const struct wal_node *w = queue->wal_node;
 
-    if (r->cluster == NULL || replica_n_groups(r) == 1 || !queue->is_worker) return false;
+    if (w->cluster == NULL || wal_node_n_groups(w) == 1 || !queue->is_worker) return false;
     wakeups_collect(WAKEUP_CLUSTER_THREAD);
     return true;
 }
@@ -193,10 +193,10 @@ static bool collects_wakeups(const struct submit_queue *queue)
  * thread was woken. */
 static void advance_all(struct submit_queue *queue)
 {
-    struct replica *r = queue->replica;
+    struct wal_node *w = queue->wal_node;
 
-    DATA_GROUPS_EACH (i, r) {
-        struct group *group = &r->groups[i];
+    DATA_GROUPS_EACH (i, w) {
+        struct group *group = &w->groups[i];
 
         if (!__atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE) &&
             !__atomic_load_n(&group->worker.woken_ms, __ATOMIC_ACQUIRE))
@@ -211,8 +211,8 @@ void submit_queue_set_time(struct submit_queue *queue, uint64_t now_ms) { queue-
 
 void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms)
 {
-    struct replica *r = queue->replica;
-    uint32_t n = replica_n_ids(r), start = queue->next_share++ % n;
+    struct wal_node *w = queue->wal_node;
+    uint32_t n = wal_node_n_ids(w), start = queue->next_share++ % n;
 
     queue->now_ms = now_ms;
     if (queue->n_in_flight == 0 && queue->done.first == NULL && !must_reroute(queue)) return;
@@ -227,14 +227,14 @@ void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms)
     if (collects) wakeups_send();
     queue->mixed = false;
     /* Fast writers would reach the bound of the WAL before the next tick. */
-    if (replica_ready(r) && wal_position(r->log) >= LOAD_RELAXED(r->limits.snapshot_at))
-        snapshotter_start_if_due(r);
+    if (wal_node_ready(w) && wal_position(w->log) >= LOAD_RELAXED(w->limits.snapshot_at))
+        snapshotter_start_if_due(w);
     submit_queue_deliver(queue);
 }
 
 void submit_queue_run(struct submit_queue *queue)
 {
-    const struct sequencer *sequencer = queue->replica->sequencer;
+    const struct sequencer *sequencer = queue->wal_node->sequencer;
 
     if (sequencer->before_work != NULL) sequencer->before_work(queue);
     bool collects = collects_wakeups(queue);
@@ -254,46 +254,46 @@ void submit_queue_run(struct submit_queue *queue)
 
 bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t budget_us)
 {
-    struct replica *r = queue->replica;
-    uint32_t n = LOAD_RELAXED(r->n_queues),
-             n_mine = r->cluster != NULL ? (replica_n_groups(r) + n - 1) / n : 1;
+    struct wal_node *w = queue->wal_node;
+    uint32_t n = LOAD_RELAXED(w->n_queues),
+             n_mine = w->cluster != NULL ? (wal_node_n_groups(w) + n - 1) / n : 1;
     bool has_more = false;
 
-    if (!replica_ready(r)) return false;
+    if (!wal_node_ready(w)) return false;
     queue->now_ms = now_ms;
-    for (uint32_t i = queue->index; i < replica_n_groups(r); i += n) {
-        struct group *group = &r->groups[group_map_id(&r->map, i)];
+    for (uint32_t i = queue->index; i < wal_node_n_groups(w); i += n) {
+        struct group *group = &w->groups[group_map_id(&w->map, i)];
 
-        if (r->sequencer->leads(group) && replica_disk_fault(r) == DISK_FAULT_NONE)
+        if (w->sequencer->leads(group) && wal_node_disk_fault(w) == DISK_FAULT_NONE)
             has_more |= housekeeping_request(queue, group, (budget_us + n_mine - 1) / n_mine);
     }
     submit_queue_deliver(queue);
-    if (queue->index == 0) snapshotter_start_if_due(r);
+    if (queue->index == 0) snapshotter_start_if_due(w);
     return has_more;
 }
 
 bool submit_queue_applies(const struct submit_queue *queue, const struct partition *p)
 {
-    return queue->replica->sequencer->applies(group_of_partition(queue->replica, p->index));
+    return queue->wal_node->sequencer->applies(group_of_partition(queue->wal_node, p->index));
 }
 
 bool submit_queue_congested(const struct submit_queue *queue)
 {
-    const struct replica *r = queue->replica;
+    const struct wal_node *w = queue->wal_node;
 
     /* The congestion would last as long as the fault, and new writes are refused meanwhile. */
-    if (replica_is_blocked(r)) return false;
+    if (wal_node_is_blocked(w)) return false;
     if (queue->n_in_flight > QUEUE_REQUESTS_MAX || queue->bytes_in_flight > QUEUE_BYTES_MAX)
         return true;
-    if (LOAD_RELAXED(r->disk_stalled)) return false;
+    if (LOAD_RELAXED(w->disk_stalled)) return false;
     /* In a cluster, the leader of each group makes writes wait for a snapshot (route.c). */
-    return checkpoint_full(r->store) ||
-           (r->cluster == NULL && replica_ready(r) && replica_writes_wait(r));
+    return checkpoint_full(w->store) ||
+           (w->cluster == NULL && wal_node_ready(w) && wal_node_writes_wait(w));
 }
 
 uint32_t submit_queue_wait_limit_ms(const struct submit_queue *queue)
 {
-    const struct replica *r = queue->replica;
+    const struct wal_node *w = queue->wal_node;
 
-    return replica_disk_fault(r) != DISK_FAULT_NONE || replica_is_blocked(r) ? FAULT_WAIT_MS : 0;
+    return wal_node_disk_fault(w) != DISK_FAULT_NONE || wal_node_is_blocked(w) ? FAULT_WAIT_MS : 0;
 }

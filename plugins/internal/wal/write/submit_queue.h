@@ -9,8 +9,8 @@
 #ifndef PLUGINS_INTERNAL_WAL_WRITE_SUBMIT_QUEUE_H
 #define PLUGINS_INTERNAL_WAL_WRITE_SUBMIT_QUEUE_H
 
-#include "plugins/internal/wal/replica.h"
 #include "plugins/internal/wal/state/request.h"
+#include "plugins/internal/wal/wal_node.h"
 
 struct submit_queue_hooks {
     /* wake() must cause submit_queue_run() to be called soon on the queue's own thread. Any thread
@@ -22,15 +22,15 @@ struct submit_queue_hooks {
 };
 
 struct submit_queue;
-struct submit_queue *submit_queue_open(struct replica *replica, struct executor *executor,
+struct submit_queue *submit_queue_open(struct wal_node *wal_node, struct executor *executor,
                                        const struct submit_queue_hooks *hooks, struct error *error);
 /* submit_queue_mute() stops other threads from waking the queue. Call it before releasing anything
  * that wake() uses. Requests that are still in flight are freed when they finish. */
 void submit_queue_mute(struct submit_queue *queue);
 /* submit_queue_close() closes a queue that its thread no longer runs. Other queues may continue.
- * Call it before replica_close(). */
+ * Call it before wal_node_close(). */
 void submit_queue_close(struct submit_queue *queue);
-/* submit_queue_free() is called only by replica_close(), because until then other threads may hold
+/* submit_queue_free() is called only by wal_node_close(), because until then other threads may hold
  * the queue's requests. */
 void submit_queue_free(struct submit_queue *queue);
 

@@ -15,7 +15,7 @@
 
 void worker_run(struct submit_queue *queue, struct group *group)
 {
-    const struct sequencer *sequencer = group->replica->sequencer;
+    const struct sequencer *sequencer = group->wal_node->sequencer;
     struct worker *worker = &group->worker;
     bool works = queue->is_worker && !worker->is_active && worker->n_waiting == 0, has_more = works;
     bool was_refusable = mem_set_refusable(false);
@@ -39,9 +39,9 @@ void worker_run(struct submit_queue *queue, struct group *group)
 
 void worker_wake(struct group *group)
 {
-    struct replica *r = group->replica;
+    struct wal_node *w = group->wal_node;
     struct worker *worker = &group->worker;
-    uint32_t n = __atomic_load_n(&r->n_queues, __ATOMIC_ACQUIRE);
+    uint32_t n = __atomic_load_n(&w->n_queues, __ATOMIC_ACQUIRE);
 
     if (worker->is_active || worker->n_waiting > 0) return;
     uint64_t now_ms = clock_boot_ms() + 1;
@@ -50,7 +50,7 @@ void worker_wake(struct group *group)
     worker->queue += worker->woken_ms != 0;
     __atomic_store_n(&worker->woken_ms, now_ms, __ATOMIC_RELEASE);
     for (uint32_t i = 0; i < n; i++, worker->queue++)
-        if (submit_queue_wake_worker(r->queues[worker->queue % n])) return;
+        if (submit_queue_wake_worker(w->queues[worker->queue % n])) return;
 }
 
 bool worker_acquire(struct group *group, uint32_t wait_ms)

@@ -51,7 +51,7 @@ static void roll_back(struct group *group, const struct effects_position *to)
     if (rc != 0) {
         error_set(&error, LOOM_E_NOMEM,
                   "cannot log or roll back a write: out of memory. Restart the node");
-        replica_broken(group->replica, &error);
+        wal_node_broken(group->wal_node, &error);
         group->open->is_broken = true;
     }
     write_batch_unlock(group->open);
@@ -166,7 +166,7 @@ static void execute_read(struct submit_queue *queue, struct group *group, struct
     request_keep_reply(request, &queue->reply);
     uint64_t awaited = request_hazard(request, &group->log);
 
-    if (awaited != 0) __atomic_fetch_add(&group->replica->n_waiting_reads, 1, __ATOMIC_RELAXED);
+    if (awaited != 0) __atomic_fetch_add(&group->wal_node->n_waiting_reads, 1, __ATOMIC_RELAXED);
     if (request_is_numbered(request)) awaited = batch->effects.number;
     if (request->follows && *of_client > awaited && *of_client > LOAD_RELAXED(group->log.resolved))
         awaited = *of_client;
@@ -242,7 +242,7 @@ struct request *write_batch_execute(struct submit_queue *queue, struct group *gr
         }
         METRIC_ADD(group->worker.n_steps, 1);
     }
-    queue->executor->epochs = &group->replica->epochs;
+    queue->executor->epochs = &group->wal_node->epochs;
     return requests;
 }
 
@@ -281,7 +281,7 @@ void write_batch_seal(struct submit_queue *queue, struct group *group)
 {
     struct write_batch *batch = group->open;
     struct effects *fx = &batch->effects;
-    bool is_cluster = group->replica->cluster != NULL;
+    bool is_cluster = group->wal_node->cluster != NULL;
     char *at;
 
     batch->local.acknowledged = LOAD_RELAXED(group->released_number);

@@ -18,8 +18,8 @@
 #include "plugins/internal/wal/state/dedup.h"
 #include "plugins/internal/wal/state/delivery.h"
 #include "tests/kit/effects_kit.h"
-#include "tests/kit/replica_kit.h"
 #include "tests/kit/store_kit.h"
+#include "tests/kit/wal_node_kit.h"
 
 #define COUNT(all) (sizeof(all) / sizeof *(all))
 #define NO_MEMORY "-" REQUEST_NO_MEMORY "\r\n"
@@ -145,7 +145,7 @@ static const struct shape {
 enum failure { ONE_ALLOCATION, ALL_LATER_ALLOCATIONS, REPLY_LIMIT };
 
 static bool has_log, compresses, is_read;
-static struct replica_kit kit;
+static struct wal_node_kit kit;
 /* Without a log, this client runs every command. With one, it runs only DUMP. */
 static struct {
     struct store *store;
@@ -178,8 +178,8 @@ static void start_node(void)
                                             .hash_seed = 1};
 
     if (has_log) {
-        replica_kit_init(&kit, &(struct replica_kit_setup){.sync = WAL_SYNC_NEVER, .n_groups = 1, .n_partitions = 2});
-        cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
+        wal_node_kit_init(&kit, &(struct wal_node_kit_setup){.sync = WAL_SYNC_NEVER, .n_groups = 1, .n_partitions = 2});
+        cr_assert_eq(wal_node_kit_start(&kit), 0, "%s", kit.error.text);
     }
     node.store = has_log ? kit.store : store_kit_open("lru", &settings, NULL);
     if (!has_log) metadata_install(&node.metadata, node.store);
@@ -194,7 +194,7 @@ static void stop_node(void)
 {
     session_close(&node.session);
     executor_close(&node.executor);
-    if (has_log) replica_kit_free(&kit);
+    if (has_log) wal_node_kit_free(&kit);
     else metadata_clear(&node.metadata), store_close(node.store);
     node.executor = (struct executor){0};
 }
@@ -205,7 +205,7 @@ static void run_directly(char *line, size_t reply_limit)
     const struct execute_item item = {(uint32_t)inline_split(line, strlen(line), argv), argv, NULL};
 
     reply_begin(&node.reply, 2, reply_limit);
-    execute_batch(&node.executor, &node.session, &node.reply, &item, 1, REPLICA_KIT_NOW_MS);
+    execute_batch(&node.executor, &node.session, &node.reply, &item, 1, WAL_NODE_KIT_NOW_MS);
 }
 
 static char *flatten_reply(void)
@@ -266,7 +266,7 @@ static void run_all(const char *pattern, char key, const struct shape *shape)
     while (pattern != NULL) {
         char *line = expand(&pattern, key, shape->n_elements, shape);
 
-        if (has_log) replica_kit_say(&kit, 0, line);
+        if (has_log) wal_node_kit_say(&kit, 0, line);
         else run_directly(line, 0);
     }
 }
@@ -289,7 +289,7 @@ static char *prepare(const struct family *family, const char *example, const str
         char *line = expand(&example, 0, MANY, shape);
 
         if (example == NULL) return line;
-        if (has_log) replica_kit_say(&kit, 0, line);
+        if (has_log) wal_node_kit_say(&kit, 0, line);
         else run_directly(line, 0);
     }
 }
@@ -304,17 +304,17 @@ static struct outcome run_once(char *line, enum failure failure, uint64_t k)
     for (uint32_t i = 0; i < store_n_partitions(node.store); i++)
         random_seed(&store_partition(node.store, i)->random, 1);
     events = 0;
-    if (has_log) replica_kit_send(&kit, 0, line);
+    if (has_log) wal_node_kit_send(&kit, 0, line);
     pending_reply_set_limits(0, failure == REPLY_LIMIT && has_log ? REPLY_LIMIT_BYTES : 0);
     mem_keeps_failing = failure == ALL_LATER_ALLOCATIONS;
     mem_fail_at(k);
     mem_set_refusable(true);
-    if (has_log) replica_kit_turn(&kit, 0);
+    if (has_log) wal_node_kit_turn(&kit, 0);
     else run_directly(line, failure == REPLY_LIMIT ? REPLY_LIMIT_BYTES : 0);
     mem_set_refusable(false);
     outcome.has_failed = k != 0 && mem_count() >= k;
     mem_fail_at(0);
-    const char *reply = has_log ? replica_kit_wait(&kit, 0) : flatten_reply();
+    const char *reply = has_log ? wal_node_kit_wait(&kit, 0) : flatten_reply();
 
     pending_reply_set_limits(0, 0);
     if (reply == NULL) return outcome;

@@ -207,22 +207,22 @@ static void on_done(void *arg, struct request *request) { cluster_done(((struct 
 
 static int open_node(struct kit_node *node, struct error *error)
 {
-    const struct replica_settings settings = {.dir = node->dir,
-                                              .disk = disk_sim_disk(node->disk),
-                                              .node_id = node->name,
-                                              .n_groups = node->setup.n_groups,
-                                              .sync = node->setup.lazy ? WAL_SYNC_INTERVAL : WAL_SYNC_ALWAYS,
-                                              .interval_ms = 100,
-                                              .segment_bytes = 256u << 10,
-                                              .reserve_bytes = node->setup.reserve_bytes,
-                                              .trailing_bytes = node->setup.trailing_bytes,
-                                              .snapshot_entries = 1000,
-                                              .snapshot_wal_bytes = node->setup.snapshot_wal_bytes,
-                                              .snapshot_memory_bytes = 16u << 20,
-                                              .inline_wal = true,
-                                              .inline_snapshots = true,
-                                              .fatal = on_fatal,
-                                              .arg = node};
+    const struct wal_node_settings settings = {.dir = node->dir,
+                                               .disk = disk_sim_disk(node->disk),
+                                               .node_id = node->name,
+                                               .n_groups = node->setup.n_groups,
+                                               .sync = node->setup.lazy ? WAL_SYNC_INTERVAL : WAL_SYNC_ALWAYS,
+                                               .interval_ms = 100,
+                                               .segment_bytes = 256u << 10,
+                                               .reserve_bytes = node->setup.reserve_bytes,
+                                               .trailing_bytes = node->setup.trailing_bytes,
+                                               .snapshot_entries = 1000,
+                                               .snapshot_wal_bytes = node->setup.snapshot_wal_bytes,
+                                               .snapshot_memory_bytes = 16u << 20,
+                                               .inline_wal = true,
+                                               .inline_snapshots = true,
+                                               .fatal = on_fatal,
+                                               .arg = node};
     const struct cluster_settings cluster = {.host = node->name,
                                              .peer_port = 17654,
                                              .client_port = 7654,
@@ -239,22 +239,22 @@ static int open_node(struct kit_node *node, struct error *error)
                                              .secret = node->secret,
                                              .wake = on_wake,
                                              .arg = node};
-    int rc = replica_open(&settings, node->store, &node->replica, error);
+    int rc = wal_node_open(&settings, node->store, &node->wal_node, error);
 
-    if (rc == 0) rc = cluster_open(node->replica, &cluster, &node->cluster, error);
-    return rc == 0 ? replica_recover(node->replica, error) : rc;
+    if (rc == 0) rc = cluster_open(node->wal_node, &cluster, &node->cluster, error);
+    return rc == 0 ? wal_node_recover(node->wal_node, error) : rc;
 }
 
 static void close_node(struct kit_node *node)
 {
     node->up = false;
-    replica_stop(node->replica);
+    wal_node_stop(node->wal_node);
     if (node->queue != NULL) submit_queue_mute(node->queue);
-    replica_halt(node->replica);
+    wal_node_halt(node->wal_node);
     if (node->queue != NULL) submit_queue_close(node->queue);
     executor_close(&node->executor);
     if (node->cluster != NULL) cluster_close(node->cluster);
-    replica_close(node->replica);
+    wal_node_close(node->wal_node);
     store_close(node->store);
     node->cluster = NULL;
     node->queue = NULL;
@@ -283,16 +283,16 @@ static bool start(struct kit *kit, uint32_t i, struct error *error)
     node->fatal[0] = '\0';
     node->store = open_store(&node->setup, error);
     cr_assert_not_null(node->store);
-    node->replica = NULL;
+    node->wal_node = NULL;
     if (open_node(node, error) != 0) {
         if (node->cluster != NULL) cluster_close(node->cluster);
-        if (node->replica != NULL) replica_close(node->replica);
+        if (node->wal_node != NULL) wal_node_close(node->wal_node);
         store_close(node->store);
         node->cluster = NULL;
         return false;
     }
     cr_assert_eq(executor_open(&node->executor, node->store, error), 0);
-    node->queue = submit_queue_open(node->replica, &node->executor, &hooks, error);
+    node->queue = submit_queue_open(node->wal_node, &node->executor, &hooks, error);
     cr_assert_not_null(node->queue);
     node->up = true;
     submit_queue_set_time(node->queue, unix_ms(kit));
@@ -356,9 +356,9 @@ static void turn(struct kit_node *node)
     if (!node->dead) cluster_run_once(node->cluster, now_ms(kit));
     play_cluster_thread(node, false);
     if (!node->dead) submit_queue_run(node->queue);
-    if (!node->dead && node->setup.snapshot_wal_bytes != 0) snapshotter_start_if_due(node->replica);
-    if (!node->dead) replica_snapshot_step(node->replica);
-    if (!node->dead && !node->has_no_sync) wal_work_inline(node->replica->log);
+    if (!node->dead && node->setup.snapshot_wal_bytes != 0) snapshotter_start_if_due(node->wal_node);
+    if (!node->dead) wal_node_snapshot_step(node->wal_node);
+    if (!node->dead && !node->has_no_sync) wal_work_inline(node->wal_node->log);
 }
 
 static void step(struct kit *kit)
@@ -444,8 +444,8 @@ bool kit_all_led(struct kit *kit)
 /* A leader is known to all nodes a moment before it has committed an entry of its term. */
 static bool has_unready_leader(struct cluster *c)
 {
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++)
-        if (leader_of(c, i) == c->replica->self && !member_leads(cluster_group_at(c, i))) return true;
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++)
+        if (leader_of(c, i) == c->wal_node->self && !member_leads(cluster_group_at(c, i))) return true;
     return false;
 }
 
@@ -481,7 +481,7 @@ void kit_same_cluster(struct kit *kit)
 static struct group *group_of(struct kit_node *node, const char *name, struct store_key *key)
 {
     store_key_make(node->store, slice_of(name, strlen(name)), 0, key);
-    return group_of_partition(node->replica, key->partition->index);
+    return group_of_partition(node->wal_node, key->partition->index);
 }
 
 bool kit_set(struct kit *kit, const char *name, const char *value)
@@ -524,7 +524,7 @@ int kit_submit_string(struct group *group, struct loom_slice key, struct loom_sl
 {
     struct effects fx = {.log = &group->log};
 
-    log_entry_begin(&fx, &group->replica->epochs);
+    log_entry_begin(&fx, &group->wal_node->epochs);
     effects_add(&fx, &(struct effect_record){.kind = EFFECT_STRING, .key = key, .body = value});
     log_entry_finish(&fx, now_ms, 0);
     int rc = member_submit(group, RAFT_COMMAND, slice_of(fx.redo.at, fx.redo.bytes));

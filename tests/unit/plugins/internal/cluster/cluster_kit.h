@@ -41,7 +41,7 @@ struct kit_node {
     struct kit_setup setup; /* the kit's; may be changed before it starts */
     struct disk_sim *disk;
     struct store *store;
-    struct replica *replica;
+    struct wal_node *wal_node;
     struct cluster *cluster;
     struct executor executor;
     struct submit_queue *queue;

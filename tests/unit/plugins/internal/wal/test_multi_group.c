@@ -8,17 +8,17 @@
 #include "plugins/internal/wal/state/apply.h"
 #include "plugins/internal/wal/state/node.h"
 #include "plugins/internal/wal/write/group.h"
-#include "tests/kit/replica_kit.h"
 #include "tests/kit/store_kit.h"
+#include "tests/kit/wal_node_kit.h"
 
-static struct replica_kit kit;
+static struct wal_node_kit kit;
 
 TestSuite(multi_group, .timeout = 120);
 
-static void open_kit(struct replica_kit_setup setup)
+static void open_kit(struct wal_node_kit_setup setup)
 {
-    replica_kit_init(&kit, &setup);
-    cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
+    wal_node_kit_init(&kit, &setup);
+    cr_assert_eq(wal_node_kit_start(&kit), 0, "%s", kit.error.text);
 }
 
 static void hold(void) { disk_sim_hold(kit.sim, true); }
@@ -26,7 +26,7 @@ static void let_go(void) { disk_sim_hold(kit.sim, false); }
 
 static void says(uint32_t queue, const char *line, const char *reply)
 {
-    const char *output = replica_kit_say(&kit, queue, line);
+    const char *output = wal_node_kit_say(&kit, queue, line);
 
     cr_assert_not_null(output, "%s: %s", line, kit.fatal.text);
     cr_assert_str_eq(output, reply, "%s: %s", line, output);
@@ -34,13 +34,13 @@ static void says(uint32_t queue, const char *line, const char *reply)
 
 static void sends(uint32_t queue, const char *line)
 {
-    replica_kit_send(&kit, queue, line);
-    replica_kit_turn(&kit, queue);
+    wal_node_kit_send(&kit, queue, line);
+    wal_node_kit_turn(&kit, queue);
 }
 
 static void waits(uint32_t queue, const char *replies)
 {
-    const char *output = replica_kit_wait(&kit, queue);
+    const char *output = wal_node_kit_wait(&kit, queue);
 
     cr_assert_not_null(output, "%s", kit.fatal.text);
     cr_assert_str_eq(output, replies, "%s", output);
@@ -48,13 +48,13 @@ static void waits(uint32_t queue, const char *replies)
 
 static void same_after_restart(void)
 {
-    uint64_t before = replica_kit_digest(&kit, UINT32_MAX), n = replica_kit_items(&kit);
+    uint64_t before = wal_node_kit_digest(&kit, UINT32_MAX), n = wal_node_kit_items(&kit);
 
-    cr_assert(replica_kit_verify(&kit));
-    replica_kit_stop(&kit);
-    cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
-    cr_assert_eq(replica_kit_items(&kit), n);
-    cr_assert_eq(replica_kit_digest(&kit, UINT32_MAX), before);
+    cr_assert(wal_node_kit_verify(&kit));
+    wal_node_kit_stop(&kit);
+    cr_assert_eq(wal_node_kit_start(&kit), 0, "%s", kit.error.text);
+    cr_assert_eq(wal_node_kit_items(&kit), n);
+    cr_assert_eq(wal_node_kit_digest(&kit, UINT32_MAX), before);
 }
 
 /* Everything is on disk; nobody has looked yet. */
@@ -62,7 +62,7 @@ static void durable(void)
 {
     struct error error;
 
-    cr_assert_eq(replica_flush(kit.replica, 10000, &error), 0, "%s", error.text);
+    cr_assert_eq(wal_node_flush(kit.wal_node, 10000, &error), 0, "%s", error.text);
 }
 
 static uint32_t group_of(const char *name)
@@ -70,19 +70,19 @@ static uint32_t group_of(const char *name)
     struct store_key key;
 
     store_key_make(kit.store, slice_of(name, strlen(name)), 0, &key);
-    return group_of_partition(kit.replica, key.partition->index)->index;
+    return group_of_partition(kit.wal_node, key.partition->index)->index;
 }
 
 Test(multi_group, the_keys_of_these_tests_lie_apart)
 {
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
+    open_kit((struct wal_node_kit_setup){.sync = WAL_SYNC_ALWAYS});
     cr_assert(group_of("a") != group_of("b") && group_of("b") != group_of("c") && group_of("a") != group_of("c"));
-    replica_kit_free(&kit);
+    wal_node_kit_free(&kit);
 }
 
 Test(multi_group, in_order_with_single_ones_of_several_queues)
 {
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 3});
+    open_kit((struct wal_node_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 3});
     for (int run_first = 0; run_first < 3; run_first++) {
         says(0, "FLUSHALL", "+OK\r\n");
         hold();
@@ -104,7 +104,7 @@ Test(multi_group, in_order_with_single_ones_of_several_queues)
         says(2, "MGET a b c", "*3\r\n$1\r\n4\r\n$4\r\nx235\r\n$2\r\nx2\r\n");
         same_after_restart();
     }
-    replica_kit_free(&kit);
+    wal_node_kit_free(&kit);
 }
 
 Test(multi_group, no_part_of_it_is_read_before_it_is_durable)
@@ -114,45 +114,45 @@ Test(multi_group, no_part_of_it_is_read_before_it_is_durable)
                                            {"DBSIZE", ":1\r\n"},
                                            {"MGET c b", "*2\r\n$-1\r\n$1\r\n1\r\n"}};
 
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
+    open_kit((struct wal_node_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     for (size_t i = 0; i < sizeof reads / sizeof *reads; i++) {
         says(0, "SET a 1", "+OK\r\n");
         hold();
         sends(0, "RENAME a b");
         sends(1, reads[i][0]);
-        cr_assert_eq(replica_kit_answered(&kit, 1), 0, "%s", reads[i][0]);
+        cr_assert_eq(wal_node_kit_answered(&kit, 1), 0, "%s", reads[i][0]);
         let_go();
         waits(0, "+OK\r\n");
         waits(1, reads[i][1]);
     }
-    replica_kit_free(&kit);
+    wal_node_kit_free(&kit);
 }
 
 Test(multi_group, a_snapshot_includes_batches_that_are_not_released_yet)
 {
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
+    open_kit((struct wal_node_kit_setup){.sync = WAL_SYNC_ALWAYS});
     says(0, "MSET a 1 b 1 c 1", "+OK\r\n");
     hold();
     sends(0, "RENAME a b");
     sends(0, "APPEND b x");
     let_go();
-    cr_assert_not_null(kit.replica->groups[0].head);
-    cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
+    cr_assert_not_null(kit.wal_node->groups[0].head);
+    cr_assert_eq(wal_node_kit_snapshot(&kit), 0, "%s", kit.error.text);
     waits(0, "+OK\r\n:2\r\n");
     same_after_restart();
     says(0, "MGET a b c", "*3\r\n$-1\r\n$2\r\n1x\r\n$1\r\n1\r\n");
-    replica_kit_free(&kit);
+    wal_node_kit_free(&kit);
 }
 
 /* apply_to() applies an entry with one record as a member of one group of a cluster does. */
 static int apply_to(uint32_t group, const struct effect_record *record)
 {
-    struct effects fx = {.log = &kit.replica->groups[0].log};
+    struct effects fx = {.log = &kit.wal_node->groups[0].log};
 
-    log_entry_begin(&fx, &kit.replica->epochs);
+    log_entry_begin(&fx, &kit.wal_node->epochs);
     effects_add(&fx, record);
     log_entry_finish(&fx, kit.now_ms, record->kind == EFFECT_FLUSH ? LOG_ENTRY_SPANS : 0);
-    int rc = apply_log_entry(&kit.replica->groups[group], true, slice_of(fx.redo.at, fx.redo.bytes),
+    int rc = apply_log_entry(&kit.wal_node->groups[group], true, slice_of(fx.redo.at, fx.redo.bytes),
                              &(struct applied){0}, &kit.error);
 
     effects_free(&fx);
@@ -164,7 +164,7 @@ Test(multi_group, an_entry_of_a_cluster_changes_only_its_own_group)
     const struct effect_record string = {.kind = EFFECT_STRING, .key = {"a", 1}, .body = {"2", 1}};
     const struct effect_record token = {.kind = EFFECT_TOKEN, .number = hash_slot("a", 1), .key = {"t", 1}};
 
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
+    open_kit((struct wal_node_kit_setup){.sync = WAL_SYNC_ALWAYS});
     says(0, "MSET a 1 b 1", "+OK\r\n");
     cr_assert_eq(apply_to(group_of("b"), &string), LOOM_E_CONFIG);
     cr_assert_not_null(strstr(kit.error.text, "[database.0] sharded"), "%s", kit.error.text);
@@ -176,13 +176,13 @@ Test(multi_group, an_entry_of_a_cluster_changes_only_its_own_group)
                                                         .number = (uint64_t)group_of("b") * 1024 << 16 | 1024}),
         0, "%s", kit.error.text);
     says(0, "MGET a b", "*2\r\n$1\r\n1\r\n$-1\r\n");
-    replica_kit_free(&kit);
+    wal_node_kit_free(&kit);
 }
 
 /* Each waits for another one, all around. */
 Test(multi_group, chained)
 {
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
+    open_kit((struct wal_node_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     says(0, "MSET a 1 b 2 c 3", "+OK\r\n");
     hold();
     sends(0, "RENAME a b");     /* b: 1 */
@@ -197,7 +197,7 @@ Test(multi_group, chained)
     waits(1, "+OK\r\n:1\r\n:0\r\n:1\r\n");
     says(0, "MGET a b c", "*3\r\n$-1\r\n$1\r\n7\r\n$1\r\n7\r\n");
     same_after_restart();
-    replica_kit_free(&kit);
+    wal_node_kit_free(&kit);
 }
 
 /* Its time is that of the group that is furthest. */
@@ -206,19 +206,19 @@ Test(multi_group, has_the_newest_stamp_of_its_groups)
     static const char *const names[] = {"a", "b", "c"};
 
     for (int ahead = 0; ahead < 3; ahead++) {
-        open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
+        open_kit((struct wal_node_kit_setup){.sync = WAL_SYNC_ALWAYS});
         kit.now_ms += 5000;
-        replica_kit_sayf(&kit, 0, "SET %s 0", names[ahead]);
+        wal_node_kit_sayf(&kit, 0, "SET %s 0", names[ahead]);
         kit.now_ms -= 5000;
         says(0, "MULTI", "+OK\r\n");
-        for (int i = 0; i < 3; i++) replica_kit_sayf(&kit, 0, "SET %s 1 PX 1000", names[i]);
+        for (int i = 0; i < 3; i++) wal_node_kit_sayf(&kit, 0, "SET %s 1 PX 1000", names[i]);
         says(0, "EXEC", "*3\r\n+OK\r\n+OK\r\n+OK\r\n");
         kit.now_ms += 5999;
         says(0, "MGET a b c", "*3\r\n$1\r\n1\r\n$1\r\n1\r\n$1\r\n1\r\n");
         same_after_restart();
         kit.now_ms += 1;
         says(0, "MGET a b c", "*3\r\n$-1\r\n$-1\r\n$-1\r\n");
-        replica_kit_free(&kit);
+        wal_node_kit_free(&kit);
     }
 }
 
@@ -226,25 +226,25 @@ Test(multi_group, has_the_newest_stamp_of_its_groups)
 Test(multi_group, in_order_with_its_own_turn)
 {
     for (enum wal_sync sync = WAL_SYNC_ALWAYS; sync <= WAL_SYNC_NEVER; sync++) {
-        open_kit((struct replica_kit_setup){.sync = sync});
-        replica_kit_send(&kit, 0, "APPEND a 1");
-        replica_kit_send(&kit, 0, "APPEND b 1");
-        replica_kit_send(&kit, 0, "RENAME a b");
-        replica_kit_send(&kit, 0, "APPEND b 2");
-        replica_kit_send(&kit, 0, "GET b");
-        replica_kit_send(&kit, 0, "FLUSHALL");
-        replica_kit_send(&kit, 0, "APPEND b 3");
-        replica_kit_send(&kit, 0, "GET b");
+        open_kit((struct wal_node_kit_setup){.sync = sync});
+        wal_node_kit_send(&kit, 0, "APPEND a 1");
+        wal_node_kit_send(&kit, 0, "APPEND b 1");
+        wal_node_kit_send(&kit, 0, "RENAME a b");
+        wal_node_kit_send(&kit, 0, "APPEND b 2");
+        wal_node_kit_send(&kit, 0, "GET b");
+        wal_node_kit_send(&kit, 0, "FLUSHALL");
+        wal_node_kit_send(&kit, 0, "APPEND b 3");
+        wal_node_kit_send(&kit, 0, "GET b");
         waits(0, ":1\r\n:1\r\n+OK\r\n:2\r\n$2\r\n12\r\n+OK\r\n:1\r\n$1\r\n3\r\n");
         same_after_restart();
-        replica_kit_free(&kit);
+        wal_node_kit_free(&kit);
     }
 }
 
 Test(multi_group, whole_data_set)
 {
     for (uint32_t n_groups = 1; n_groups <= 16; n_groups *= 4) {
-        open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_groups = n_groups});
+        open_kit((struct wal_node_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_groups = n_groups});
         says(0, "MSET a 1 b 2 c 3", "+OK\r\n");
         says(0, "SWAPDB 0 1", "+OK\r\n");
         says(0, "SET a 9", "+OK\r\n");
@@ -257,14 +257,14 @@ Test(multi_group, whole_data_set)
         says(0, "GET a", "$1\r\n9\r\n");
         says(0, "FLUSHALL", "+OK\r\n");
         same_after_restart();
-        cr_assert_eq(replica_kit_items(&kit), 0);
-        replica_kit_free(&kit);
+        cr_assert_eq(wal_node_kit_items(&kit), 0);
+        wal_node_kit_free(&kit);
     }
 }
 
 Test(multi_group, transactions)
 {
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
+    open_kit((struct wal_node_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     says(0, "MULTI", "+OK\r\n");
     says(0, "SET a 1", "+QUEUED\r\n");
     says(0, "INCR b", "+QUEUED\r\n");
@@ -278,13 +278,13 @@ Test(multi_group, transactions)
     says(1, "MGET a b c", "*3\r\n$1\r\n1\r\n$1\r\n1\r\n$-1\r\n");
     says(1, "SELECT 2", "+OK\r\n");
     says(1, "GET c", "$1\r\n7\r\n");
-    replica_kit_free(&kit);
+    wal_node_kit_free(&kit);
 }
 
 /* What was refused is refused again, what ran runs again. */
 Test(multi_group, watched)
 {
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
+    open_kit((struct wal_node_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     says(0, "SET a 1", "+OK\r\n");
     says(0, "WATCH a nothing", "+OK\r\n");
     says(0, "MULTI", "+OK\r\n");
@@ -325,7 +325,7 @@ Test(multi_group, watched)
     waits(1, "+OK\r\n");
     same_after_restart();
     says(0, "MGET a b c", "*3\r\n$1\r\n4\r\n$1\r\n1\r\n$1\r\n2\r\n");
-    replica_kit_free(&kit);
+    wal_node_kit_free(&kit);
 }
 
 /* Its victims are named in every group it grows in; a refused one gives them back. */
@@ -333,8 +333,8 @@ Test(multi_group, makes_space)
 {
     char line[9000], *at = line;
 
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .max_memory = 128u << 10, .n_groups = 4});
-    for (int i = 0; i < 400; i++) cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d %0500d", i, i));
+    open_kit((struct wal_node_kit_setup){.sync = WAL_SYNC_ALWAYS, .max_memory = 128u << 10, .n_groups = 4});
+    for (int i = 0; i < 400; i++) cr_assert_not_null(wal_node_kit_sayf(&kit, 0, "SET key:%d %0500d", i, i));
     at += sprintf(at, "MSET");
     for (int i = 0; i < 12; i++) at += sprintf(at, " wide:%d %0600d", i, i);
     for (int i = 0; i < 20; i++) {
@@ -342,17 +342,17 @@ Test(multi_group, makes_space)
         same_after_restart();
     }
     cr_assert_leq(store_used_bytes(kit.store), 140u << 10);
-    replica_kit_free(&kit);
+    wal_node_kit_free(&kit);
 }
 
 /* Victims that are chosen after an uncommitted SWAPDB must be the same keys after a restart. */
 static void swap_and_grow(uint32_t n_groups, bool exec)
 {
-    open_kit((struct replica_kit_setup){
+    open_kit((struct wal_node_kit_setup){
         .sync = WAL_SYNC_ALWAYS, .max_memory = 256u << 10, .n_groups = n_groups, .n_queues = 2});
     says(1, "SELECT 1", "+OK\r\n");
-    for (int i = 0; i < 40; i++) cr_assert_str_eq(replica_kit_sayf(&kit, 1, "SET key:%d small", i), "+OK\r\n");
-    for (int i = 0; i < 230; i++) cr_assert_str_eq(replica_kit_sayf(&kit, 0, "SET key:%d %0800d", i, i), "+OK\r\n");
+    for (int i = 0; i < 40; i++) cr_assert_str_eq(wal_node_kit_sayf(&kit, 1, "SET key:%d small", i), "+OK\r\n");
+    for (int i = 0; i < 230; i++) cr_assert_str_eq(wal_node_kit_sayf(&kit, 0, "SET key:%d %0800d", i, i), "+OK\r\n");
     says(1, "SELECT 0", "+OK\r\n");
     hold();
     if (exec) {
@@ -361,16 +361,16 @@ static void swap_and_grow(uint32_t n_groups, bool exec)
         says(1, "SET x 1", "+QUEUED\r\n");
     }
     sends(1, exec ? "EXEC" : "SWAPDB 0 1");
-    for (int i = 0; i < 60; i++) replica_kit_sendf(&kit, 0, "SET more:%d %0800d", i, i);
-    replica_kit_turn(&kit, 0);
+    for (int i = 0; i < 60; i++) wal_node_kit_sendf(&kit, 0, "SET more:%d %0800d", i, i);
+    wal_node_kit_turn(&kit, 0);
     store_set_limits(kit.store, 200u << 10, 0); /* a debt */
-    replica_kit_tick(&kit, 0);
+    wal_node_kit_tick(&kit, 0);
     store_set_limits(kit.store, 256u << 10, 0);
     let_go();
     waits(1, exec ? "*2\r\n+OK\r\n+OK\r\n" : "+OK\r\n");
-    cr_assert_not_null(replica_kit_wait(&kit, 0));
+    cr_assert_not_null(wal_node_kit_wait(&kit, 0));
     same_after_restart();
-    replica_kit_free(&kit);
+    wal_node_kit_free(&kit);
 }
 
 Test(multi_group, victims_while_databases_are_exchanged)
@@ -385,18 +385,18 @@ Test(multi_group, more_keys_than_are_counted_at_once)
 {
     char line[30000], *at = line;
 
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
+    open_kit((struct wal_node_kit_setup){.sync = WAL_SYNC_ALWAYS});
     at += sprintf(at, "MSET");
     for (int i = 0; i < 1000; i++) at += sprintf(at, " key:%d %d", i, i);
     says(0, line, "+OK\r\n");
-    cr_assert_eq(replica_kit_items(&kit), 1000);
+    cr_assert_eq(wal_node_kit_items(&kit), 1000);
     /* One group holds 70 keys, and then one more. */
     at = line;
     at += sprintf(at, "DEL");
     for (int i = 0; i < 70; i++) at += sprintf(at, " {a}%d", i);
     at += sprintf(at, " key:999 key:998 key:997");
     says(0, line, ":3\r\n");
-    cr_assert_eq(replica_kit_items(&kit), 997);
+    cr_assert_eq(wal_node_kit_items(&kit), 997);
     same_after_restart();
-    replica_kit_free(&kit);
+    wal_node_kit_free(&kit);
 }

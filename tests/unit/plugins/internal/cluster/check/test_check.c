@@ -76,7 +76,7 @@ static void restart_from_snapshot(uint32_t i)
 {
     struct error error;
 
-    cr_assert_eq(replica_snapshot_start(kit.nodes[i].replica, &error), 0);
+    cr_assert_eq(wal_node_snapshot_start(kit.nodes[i].wal_node, &error), 0);
     kit_run(&kit, 50);
     kit_crash(&kit, i);
     kit_start(&kit, i);
@@ -194,12 +194,12 @@ Test(check, a_disputed_copy_is_not_handed_out)
     kit_start(&kit, third);
     for (uint32_t i = 0; i < 2; i++) /* A request that is only checked must leave the dispute as it is. */
         cr_assert_eq(check_request_reinstall(kit.nodes[leader].cluster, 0,
-                                             kit.nodes[i == 0 ? leader : follower].replica->self, true, &error),
+                                             kit.nodes[i == 0 ? leader : follower].wal_node->self, true, &error),
                      0, "%s", error.text);
     kit_run(&kit, 10000);
     cr_assert(view_on(leader).n_disputed == 1 && !kit_has(&kit, third, "c"));
     cr_assert_eq(
-        check_request_reinstall(kit.nodes[leader].cluster, 0, kit.nodes[follower].replica->self, false, &error), 0);
+        check_request_reinstall(kit.nodes[leader].cluster, 0, kit.nodes[follower].wal_node->self, false, &error), 0);
     UNTIL(kit_has(&kit, third, "c") && view_on(follower).n_disputed == 0)
     cr_assert(*value_on(leader, "a") == '1' && *value_on(third, "a") == '1');
     kit_close(&kit);
@@ -209,12 +209,12 @@ Test(check, a_report_that_is_cut_short_is_refused)
 {
     open_checked(0);
     struct cluster *from = kit.nodes[leader].cluster, *to = kit.nodes[follower].cluster;
-    struct loom_slice report = check_report(from, peer_of_id(from, to->replica->self), 0);
+    struct loom_slice report = check_report(from, peer_of_id(from, to->wal_node->self), 0);
     struct error error;
 
     for (size_t bytes = 0; bytes <= report.len; bytes++) {
         struct unpack u = unpack_of(slice_of(report.data, bytes));
-        int rc = check_report_receive(to, peer_of_id(to, from->replica->self), &u, &error);
+        int rc = check_report_receive(to, peer_of_id(to, from->wal_node->self), &u, &error);
 
         cr_assert_eq(rc, bytes <= 1 || bytes == report.len ? 0 : LOOM_E_INVALID, "%zu bytes", bytes);
     }

@@ -83,7 +83,7 @@ Test(forward, a_copy_waits_for_the_entry_that_is_on_its_way)
     struct forward_sessions *streams = &group_of(from)->member->sessions;
 
     ask(from, &asked, "INCR key");
-    streams->target.epoch--; /* as if its link had been another: it is sent again at once */
+    streams->target.connection_id--; /* as if its link had been another: it is sent again at once */
     streams->check_ms = 0;
     until_answered(&kit, &asked, 1);
     cr_assert_eq(from->cluster->n_forwards, 2);
@@ -157,7 +157,7 @@ Test(forward, a_large_reply_is_kept_whole_and_outlives_a_restart)
     cr_assert(kit_set(&kit, "later", "1")); /* only the third node can be elected */
     kit_cut(&kit, third->index, from->index, true);
     KIT_WHILE(&kit, group_of(third)->applied < group_of(leader)->applied);
-    cr_assert(snapshotter_request(third->replica) && replica_snapshot_step(third->replica));
+    cr_assert(snapshotter_request(third->wal_node) && wal_node_snapshot_step(third->wal_node));
     kit_crash(&kit, third->index);
     kit_crash(&kit, leader->index);
     kit_start(&kit, third->index);

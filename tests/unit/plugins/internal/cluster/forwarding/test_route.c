@@ -22,7 +22,7 @@ Test(route, a_read_outlives_a_transfer_that_fails)
 
     kit_isolate(&kit, to->index, true);
     ask(leader, &asked, "GET key");
-    cr_assert_eq(member_transfer(leader->queue, group, to->replica->self, kit.now_us / 1000, &error), 0, "%s",
+    cr_assert_eq(member_transfer(leader->queue, group, to->wal_node->self, kit.now_us / 1000, &error), 0, "%s",
                  error.text);
     cr_assert(!member_leads(group));
     for (int i = 0; i < 100 && asked.output[0] == '\0'; i++) kit_run(&kit, 20);
@@ -71,7 +71,7 @@ Test(route, a_wrong_guess_does_not_hide_the_leader_of_that_term)
     struct kit_node *leader = open_three(&kit), *from = other(&kit, leader);
     struct asked asked;
 
-    from->cluster->leaders[0].id = other(&kit, from)->replica->self;
+    from->cluster->leaders[0].id = other(&kit, from)->wal_node->self;
     ask(from, &asked, "INCR key");
     until_answered(&kit, &asked, 1);
     cr_assert_str_eq(asked.output, ":1\r\n");
@@ -82,7 +82,7 @@ Test(route, a_leader_that_says_nothing_gets_nothing)
 {
     struct kit kit;
     struct kit_node *leader = open_three(&kit), *from = other(&kit, leader);
-    struct peer *peer = peer_of_id(from->cluster, leader->replica->self);
+    struct peer *peer = peer_of_id(from->cluster, leader->wal_node->self);
     struct cluster_view view;
     struct asked asked;
 
@@ -256,7 +256,7 @@ Test(route, an_answer_waits_for_space_in_its_link)
 {
     struct kit kit;
     struct kit_node *leader = open_reading(&kit, true), *from = other(&kit, leader);
-    struct peer *peer = peer_of_id(leader->cluster, from->replica->self);
+    struct peer *peer = peer_of_id(leader->cluster, from->wal_node->self);
     struct asked asked;
 
     forward_reads(from);
@@ -337,7 +337,7 @@ Test(route, what_is_heard_late_is_not_fresh)
     struct loom_slice output = slice_of(bytes, message_head(&message, now_ms, 0, 0, bytes));
 
     kit.now_us += 60000000;
-    cr_assert_eq(member_receive(node->queue, group, peer_of_id(node->cluster, leader->replica->self), output,
+    cr_assert_eq(member_receive(node->queue, group, peer_of_id(node->cluster, leader->wal_node->self), output,
                                 clock_boot_ms(), &error),
                  0, "%s", error.text);
     cr_assert(m->staleness.fresh_ms >= now_ms && m->staleness.fresh_ms < now_ms + 100, "%lu, %lu",
@@ -368,7 +368,7 @@ Test(route, what_waits_for_a_full_disk_is_bounded)
     struct member *m = group->member;
     uint64_t position = m->outbox.meta_position, before = mem_used(MEM_LOG);
     const struct raft_message message = {
-        .kind = RAFT_VOTE_RESULT, .peer = to->replica->self, .term = raft_term(group->raft)};
+        .kind = RAFT_VOTE_RESULT, .peer = to->wal_node->self, .term = raft_term(group->raft)};
 
     m->outbox.meta_position = UINT64_MAX; /* it will not be */
     for (int i = 0; i < 100000; i++) member_send(group, &message);

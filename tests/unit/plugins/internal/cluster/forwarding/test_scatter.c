@@ -12,7 +12,7 @@
 #include "plugins/internal/cluster/group/member.h"
 #include "plugins/internal/wal/write/batch.h"
 #include "tests/kit/scratch.h"
-#include "tests/unit/plugins/internal/wal/replica_kit.h"
+#include "tests/unit/plugins/internal/wal/wal_node_kit.h"
 
 TestSuite(scatter, .init = scratch_open, .fini = scratch_close, .timeout = 60);
 
@@ -24,7 +24,7 @@ static struct member members[NODE_PARTITIONS]; /* which groups are led here: for
 
 static void show_members(bool shown)
 {
-    for (uint32_t i = 0; i < NODE_PARTITIONS; i++) node.replica->groups[i].member = shown ? &members[i] : NULL;
+    for (uint32_t i = 0; i < NODE_PARTITIONS; i++) node.wal_node->groups[i].member = shown ? &members[i] : NULL;
 }
 
 static bool is_led_here(const struct group *group) { return group->member == NULL || member_leads(group); }
@@ -56,7 +56,7 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
 /* The node is standalone, so the requests for all groups go to its only log. */
 static void submit_to_first(struct submit_queue *queue, struct group *group, struct request_list *requests)
 {
-    sequencer_standalone.submit(queue, group->replica->groups, requests);
+    sequencer_standalone.submit(queue, group->wal_node->groups, requests);
 }
 
 static struct request *part_done(struct submit_queue *queue, struct request *part)
@@ -75,7 +75,7 @@ static void start(bool splits)
     sequencer.submit = submit_to_first;
     sequencer.part_done = part_done;
     sequencer.leads = is_led_here;
-    node.replica->sequencer = &sequencer;
+    node.wal_node->sequencer = &sequencer;
     node.executor.hooks.propose = on_propose;
     node.executor.propose_reads = true;
     strict = false;

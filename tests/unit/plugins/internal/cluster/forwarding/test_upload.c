@@ -106,7 +106,7 @@ Test(upload, it_goes_on_under_the_next_leader)
 Test(upload, a_snapshot_holds_what_is_staged)
 {
     upload_half();
-    cr_assert(snapshotter_request(third->replica) && replica_snapshot_step(third->replica));
+    cr_assert(snapshotter_request(third->wal_node) && wal_node_snapshot_step(third->wal_node));
     kit_crash(&kit, third->index);
     kit_start(&kit, third->index);
     all_hold("key", VALUE);
@@ -158,7 +158,7 @@ Test(upload, a_full_stage_of_a_follower_takes_what_the_leader_has_accepted)
     say(&asked, "SET key " VALUE);
     for (int i = 0; i < 500 && group_of(third)->stage.n < 2; i++) kit_run(&kit, 2);
     cr_assert_eq(group_of(third)->stage.n, 2);
-    cr_assert(snapshotter_request(third->replica) && replica_snapshot_step(third->replica));
+    cr_assert(snapshotter_request(third->wal_node) && wal_node_snapshot_step(third->wal_node));
     kit_crash(&kit, third->index);
     kit_start(&kit, third->index);
     until_answered(&kit, &asked, 1);

@@ -16,7 +16,7 @@ static uint32_t n_led_by_c(struct kit *kit)
 {
     uint32_t n = 0;
 
-    for (uint32_t g = 0; g < replica_n_ids(kit->nodes[2].cluster->replica); g++)
+    for (uint32_t g = 0; g < wal_node_n_ids(kit->nodes[2].cluster->wal_node); g++)
         n += cluster_group_at(kit->nodes[2].cluster, g)->member->leads;
     return n;
 }
@@ -53,7 +53,7 @@ static void write_values(struct kit *kit)
 
 static bool c_recovers(struct kit *kit)
 {
-    snapshotter_start_if_due(kit->nodes[2].replica); /* as housekeeping does, ten times a second */
+    snapshotter_start_if_due(kit->nodes[2].wal_node); /* as housekeeping does, ten times a second */
     return c_has_all(kit);
 }
 
@@ -77,7 +77,7 @@ Test(full_member, it_keeps_the_reserve_and_makes_space_by_itself)
     for (int round = 0; round < 8; round++) { /* 16 MB */
         write_values(&kit);
         if (end - disk_sim_used(disk) < least) least = end - disk_sim_used(disk);
-        n_full += !wal_accepts(kit.nodes[2].replica->log);
+        n_full += !wal_accepts(kit.nodes[2].wal_node->log);
     }
     cr_assert_gt(n_full, 0);
     cr_expect_geq(least, reserve - (1u << 20), "%lu bytes are left", least);

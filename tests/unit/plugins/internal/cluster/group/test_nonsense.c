@@ -3,7 +3,7 @@
 #include "plugins/internal/wal/records/log_entry.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/internal/cluster/cluster_kit.h"
-#include "tests/unit/plugins/internal/wal/replica_kit.h"
+#include "tests/unit/plugins/internal/wal/wal_node_kit.h"
 
 TestSuite(nonsense, .init = scratch_open, .fini = scratch_close);
 
@@ -46,14 +46,14 @@ static uint32_t led_elsewhere(struct kit *kit)
 {
     uint32_t i = 0;
 
-    while (i < 4 && raft_state(kit->nodes[0].replica->groups[i].raft) == RAFT_LEADER) i++;
+    while (i < 4 && raft_state(kit->nodes[0].wal_node->groups[i].raft) == RAFT_LEADER) i++;
     cr_assert_lt(i, 4, "node 0 leads everything");
     return i;
 }
 
 static void entry_is_refused(struct kit *kit, uint32_t index, const char *payload, size_t bytes, const char *word)
 {
-    struct group *group = &kit->nodes[0].replica->groups[index];
+    struct group *group = &kit->nodes[0].wal_node->groups[index];
     struct raft_message message = {.kind = RAFT_APPEND, .term = raft_term(group->raft)};
     struct error error = {0};
     uint64_t last = raft_last_index(group->raft);
@@ -81,7 +81,7 @@ Test(nonsense, an_entry_that_nobody_can_apply_does_not_get_into_the_log)
 
     open_three(&kit);
     group = led_elsewhere(&kit);
-    log_entry_begin(&fx, &kit.nodes[0].replica->epochs);
+    log_entry_begin(&fx, &kit.nodes[0].wal_node->epochs);
     size_t kind_at = fx.redo.bytes;
 
     effects_add(&fx, &(struct effect_record){.kind = EFFECT_STRING, .key = {"k", 1}, .body = {"value", 5}});
@@ -99,7 +99,7 @@ Test(nonsense, an_entry_that_nobody_can_apply_does_not_get_into_the_log)
 /* ask_for_vote - of node 1, in a group, three terms ahead, as node 2; the term it is in then. */
 static uint64_t ask_for_vote(struct kit *kit, uint32_t index)
 {
-    struct group *group = &kit->nodes[1].replica->groups[index];
+    struct group *group = &kit->nodes[1].wal_node->groups[index];
     struct raft_message message = {.kind = RAFT_VOTE, .term = raft_term(group->raft) + 3};
     struct error error = {0};
     char at[MESSAGE_HEAD_MAX];
@@ -122,13 +122,13 @@ Test(nonsense, who_has_just_started_elects_nobody_while_a_lease_may_run)
     kit_open(&kit, 3, (struct kit_setup){.n_groups = 4, .expect = 3, .replicas = 3, .lease = true});
     kit_start_all(&kit);
     kit_until(&kit, kit_settled, 10000);
-    while (raft_state(kit.nodes[0].replica->groups[group].raft) != RAFT_LEADER) group++;
+    while (raft_state(kit.nodes[0].wal_node->groups[group].raft) != RAFT_LEADER) group++;
     cr_assert_lt(group, 4);
     kit_crash(&kit, 1);
     kit_cut(&kit, 0, 1, true); /* the leader: it does not hear from it */
     kit_start(&kit, 1);
     KIT_WHILE(&kit, !kit.links[1][2].open);
-    term = raft_term(kit.nodes[1].replica->groups[group].raft);
+    term = raft_term(kit.nodes[1].wal_node->groups[group].raft);
     cr_assert_eq(ask_for_vote(&kit, group), term, "not heard");
     kit_run(&kit, 320); /* 1.05 election timeouts */
     cr_assert_gt(ask_for_vote(&kit, group), term);

@@ -79,13 +79,13 @@ static uint64_t items_in_group(uint32_t index)
     uint64_t items = 0;
 
     for (uint32_t i = 0; i < group->n_partitions; i++)
-        items += store_partition(group->replica->store, group->first_partition + i)->stats.n_items;
+        items += store_partition(group->wal_node->store, group->first_partition + i)->stats.n_items;
     return items;
 }
 
 static uint32_t group_of_key(const char *name)
 {
-    return group_of_slot(kit.nodes[0].replica, hash_slot(name, strlen(name)))->index;
+    return group_of_slot(kit.nodes[0].wal_node, hash_slot(name, strlen(name)))->index;
 }
 
 struct outcome {
@@ -140,7 +140,7 @@ static void expect_full(struct outcome outcome)
 
 static void expect_no_group_below(uint64_t items)
 {
-    DATA_GROUPS_EACH (i, kit.nodes[0].replica)
+    DATA_GROUPS_EACH (i, kit.nodes[0].wal_node)
         cr_expect_geq(items_in_group(i), items, "group %u has %lu keys", i, items_in_group(i));
 }
 
@@ -158,7 +158,7 @@ static void expect_new_keys_to_stay(const char *options)
 static void finish(void)
 {
     for (uint32_t i = 0; i < kit.n; i++)
-        for (uint32_t k = 0; kit.nodes[i].up && k < replica_n_groups(kit.nodes[i].replica); k++) {
+        for (uint32_t k = 0; kit.nodes[i].up && k < wal_node_n_groups(kit.nodes[i].wal_node); k++) {
             cr_expect_eq(cluster_group_at(kit.nodes[i].cluster, k)->unresolved_bytes, 0);
         }
     kit_close(&kit);
@@ -232,7 +232,7 @@ Test(share, the_smallest_member_counts_while_it_is_alive)
 {
     open_nodes(3, (struct kit_setup){.n_groups = 1});
     start_nodes();
-    uint32_t small = leading(0)->replica == kit.nodes[1].replica ? 2 : 1;
+    uint32_t small = leading(0)->wal_node == kit.nodes[1].wal_node ? 2 : 1;
 
     store_set_limits(kit.nodes[small].store, LIMIT, 0);
     kit_run(&kit, 200);
@@ -249,7 +249,7 @@ Test(share, the_smallest_member_counts_while_it_is_alive)
 /* charge_followed() makes a node's copy of each group that it follows larger, as a larger index would. */
 static void charge_followed(const struct kit_node *node, int64_t bytes)
 {
-    DATA_GROUPS_EACH (i, node->replica) {
+    DATA_GROUPS_EACH (i, node->wal_node) {
         const struct group *group = cluster_group_at(node->cluster, i);
 
         if (group->member->voters.belongs && !member_leads(group))
@@ -283,7 +283,7 @@ Test(share, the_limit_holds_on_followers_with_a_lower_limit_and_larger_copies)
 {
     open_nodes(3, (struct kit_setup){.n_groups = 1, .max_memory = LIMIT});
     start_nodes();
-    store_set_limits(leading(0)->replica->store, 2 * LIMIT, 0);
+    store_set_limits(leading(0)->wal_node->store, 2 * LIMIT, 0);
     kit_run(&kit, 200);
     expect_larger_copies_to_fit(LIMIT / 10);
 }
@@ -319,7 +319,7 @@ static void expect_no_eviction_for_lag(uint64_t follower_limit)
     start_nodes();
     struct kit_node *follower = kit.nodes;
 
-    while (follower->replica == leading(0)->replica || follower->replica == leading(1)->replica) follower++;
+    while (follower->wal_node == leading(0)->wal_node || follower->wal_node == leading(1)->wal_node) follower++;
     for (struct kit_node *node = kit.nodes; node < kit.nodes + kit.n; node++)
         store_set_limits(node->store, node == follower ? follower_limit : LIMIT, 0);
     cr_assert_neq(group_of_key("a"), group_of_key("b"));
@@ -406,7 +406,7 @@ Test(share, no_node_is_ready_when_the_only_data_group_has_lost_its_majority)
         const struct group *group = cluster_group_at(kit.nodes[i].cluster, 0);
 
         for (uint32_t k = 0; k < 2; k++)
-            if (kit.nodes[i].up && leader->member->voters.others[k] == group->replica->self) kit_stop(&kit, i);
+            if (kit.nodes[i].up && leader->member->voters.others[k] == group->wal_node->self) kit_stop(&kit, i);
     }
     kit_run(&kit, 6000);
     for (uint32_t i = 0; i < 5; i++) {
@@ -508,7 +508,7 @@ Test(share, the_end_of_a_restore_evicts_nothing_for_the_old_levels)
 
     group->share.of[POOL_SHARED].levels.bytes = 1;
     cr_assert(share_needs_trim(group));
-    store_set_restore(group->replica->store, RESTORE_LOADED, 1);
+    store_set_restore(group->wal_node->store, RESTORE_LOADED, 1);
     cr_expect_not(share_needs_trim(group));
     kit_close(&kit);
 }

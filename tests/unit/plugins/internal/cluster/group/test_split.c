@@ -9,7 +9,7 @@ TestSuite(split, .init = scratch_open, .fini = scratch_close);
 #define CHILD 2   /* The upper half of group 0. */
 #define ELECTION_MS 300
 
-static struct group *group_at(const struct kit_node *node, uint32_t id) { return &node->replica->groups[id]; }
+static struct group *group_at(const struct kit_node *node, uint32_t id) { return &node->wal_node->groups[id]; }
 
 static struct kit_node *node_that_leads(struct kit *kit, uint32_t id)
 {
@@ -55,10 +55,10 @@ static void split_group(struct kit *kit, uint32_t id, uint32_t child)
 
 static void take_snapshot(struct kit_node *node)
 {
-    uint64_t sequence = node->replica->sequence;
+    uint64_t sequence = node->wal_node->sequence;
 
-    replica_snapshot_start(node->replica, &(struct error){0});
-    KIT_WHILE(node->kit, node->replica->sequence == sequence);
+    wal_node_snapshot_start(node->wal_node, &(struct error){0});
+    KIT_WHILE(node->kit, node->wal_node->sequence == sequence);
 }
 
 /* trim_logs() makes the other nodes discard the entries that a member lacks. */
@@ -67,7 +67,7 @@ static void trim_logs(struct kit *kit, const struct kit_node *lagging, uint64_t 
     for (struct kit_node *node = kit->nodes; node < kit->nodes + kit->n; node++)
         for (int i = 0; node != lagging && entry_cache_has(&group_at(node, 0)->member->cache, index + 1); i++) {
             cr_assert_lt(i, 20, "%s keeps entry %llu", node->name, (unsigned long long)index + 1);
-            node->replica->settings.trailing_bytes = 1;
+            node->wal_node->settings.trailing_bytes = 1;
             set_keys(kit, "filler");
             take_snapshot(node);
         }
@@ -110,12 +110,12 @@ static bool cut_power_at(uint64_t k, bool at_leader)
 {
     struct kit kit;
     struct kit_node *leader = open_three(&kit), *victim = at_leader ? leader : other(&kit, leader);
-    uint64_t sequence = victim->replica->sequence;
+    uint64_t sequence = victim->wal_node->sequence;
 
     set_keys(&kit, "old");
     disk_sim_cut(victim->disk, k);
     cr_assert(propose(&kit, 0));
-    KIT_WHILE(&kit, !disk_sim_dark(victim->disk) && victim->replica->sequence == sequence);
+    KIT_WHILE(&kit, !disk_sim_dark(victim->disk) && victim->wal_node->sequence == sequence);
     bool is_cut = disk_sim_dark(victim->disk);
 
     kit_crash(&kit, victim->index);
@@ -152,13 +152,13 @@ Test(split, a_start_from_the_older_snapshot_replays_the_split)
 
     set_keys(&kit, "old");
     take_snapshot(node);
-    uint64_t older = node->replica->sequence;
+    uint64_t older = node->wal_node->sequence;
 
     split_group(&kit, 0, CHILD);
-    KIT_WHILE(&kit, node->replica->sequence == older);
+    KIT_WHILE(&kit, node->wal_node->sequence == older);
     set_keys(&kit, "new");
     expect_everywhere(&kit, "new");
-    cr_assert_eq(node->replica->sequence, older + 1);
+    cr_assert_eq(node->wal_node->sequence, older + 1);
     kit_stop(&kit, node->index);
     /* The child's file is loaded last, so the node has already adopted the narrow ranges. */
     snprintf(name, sizeof name, "snapshot-%08llu", (unsigned long long)older + 1);

@@ -79,18 +79,18 @@ static void assert_same_data(void)
 
 static void take_snapshot(struct kit_node *node)
 {
-    cr_assert_eq(replica_snapshot_start(node->replica, &(struct error){0}), 0);
-    cr_assert(replica_snapshot_step(node->replica));
+    cr_assert_eq(wal_node_snapshot_start(node->wal_node, &(struct error){0}), 0);
+    cr_assert(wal_node_snapshot_step(node->wal_node));
 }
 
 Test(write_batch, only_a_read_of_an_uncommitted_key_waits)
 {
     ask(leader, &writer, "SET new 1");
     say(&reader, "GET old");
-    cr_assert(reader.n == 1 && leader->replica->n_waiting_reads == 0);
+    cr_assert(reader.n == 1 && leader->wal_node->n_waiting_reads == 0);
     say(&reader, "GET new");
     submit_queue_flush_all(leader->queue, clock_unix_ms());
-    cr_assert(reader.n == 1 && writer.n == 0 && leader->replica->n_waiting_reads == 1);
+    cr_assert(reader.n == 1 && writer.n == 0 && leader->wal_node->n_waiting_reads == 1);
     until_answered(&kit, &reader, 2);
     cr_assert_str_eq(reader.output, "$1\r\n1\r\n");
 }
@@ -171,7 +171,7 @@ Test(write_batch, a_truncated_batch_is_undone_and_its_command_runs_once)
     return_as_follower();
     until_answered(&kit, &writer, 1);
     cr_assert_str_eq(writer.output, ":2\r\n");
-    cr_assert(leader->replica->n_undone == 1);
+    cr_assert(leader->wal_node->n_undone == 1);
     assert_same_data();
 }
 
@@ -185,7 +185,7 @@ Test(write_batch, an_abandoned_batch_that_commits_is_not_applied_again)
     return_as_follower();
     until_answered(&kit, &writer, 1);
     cr_assert_str_eq(writer.output, ":2\r\n");
-    cr_assert_eq(leader->replica->n_undone, 0);
+    cr_assert_eq(leader->wal_node->n_undone, 0);
     cr_assert_str_eq(answer_of(&reader, "GET old"), "$1\r\n2\r\n");
     assert_same_data();
 }
@@ -204,7 +204,7 @@ Test(write_batch, a_snapshot_leaves_out_a_batch_that_commits_later)
 {
     execute_alone("SET new 1");
     take_snapshot(leader);
-    cr_assert(leader->replica->n_undone == 1 && !has(leader, "new"));
+    cr_assert(leader->wal_node->n_undone == 1 && !has(leader, "new"));
     kit_isolate(&kit, leader->index, false);
     until_answered(&kit, &writer, 1);
     cr_assert_str_eq(writer.output, "+OK\r\n");
@@ -323,7 +323,7 @@ static void lose_a_flush(void)
     KIT_WHILE(&kit, writer.n == 0);
     cr_assert_eq(writer.output[0], '-');
     return_as_follower();
-    cr_assert(leader->replica->n_undone == 1 && has(leader, "old"));
+    cr_assert(leader->wal_node->n_undone == 1 && has(leader, "old"));
 }
 
 Test(write_batch, a_lost_flush_is_undone)
@@ -353,8 +353,8 @@ Test(write_batch, an_abandoned_flush_does_not_block_a_snapshot)
 
     execute_alone("FLUSHALL");
     KIT_WHILE(&kit, !group->head->is_abandoned);
-    cr_assert_eq(replica_snapshot_start(leader->replica, &(struct error){0}), 0);
-    cr_assert(replica_snapshot_step(leader->replica));
+    cr_assert_eq(wal_node_snapshot_start(leader->wal_node, &(struct error){0}), 0);
+    cr_assert(wal_node_snapshot_step(leader->wal_node));
     cr_assert(has(leader, "old"));
     take_snapshot(leader);
     return_as_follower();
@@ -366,18 +366,18 @@ Test(write_batch, a_handover_waits_for_the_batches)
     struct group *group = group_of(leader);
 
     ask(leader, &writer, "FLUSHALL");
-    cr_assert_eq(member_transfer(leader->queue, group, second->replica->self, clock_boot_ms(), &(struct error){0}), 0);
+    cr_assert_eq(member_transfer(leader->queue, group, second->wal_node->self, clock_boot_ms(), &(struct error){0}), 0);
     cr_assert(!raft_transferring(group->raft) && !member_may_execute(group));
     KIT_WHILE(&kit, !raft_transferring(group->raft));
     cr_assert_null(group->head);
     KIT_WHILE(&kit, !member_leads(group_of(second)));
-    cr_assert(writer.n == 1 && leader->replica->n_undone == 0);
+    cr_assert(writer.n == 1 && leader->wal_node->n_undone == 0);
 }
 
 Test(write_batch, a_planned_handover_is_dropped_if_its_target_fails)
 {
     struct group *group = group_of(leader);
-    uint64_t id = second->replica->self;
+    uint64_t id = second->wal_node->self;
 
     kit_crash(&kit, second->index);
     KIT_WHILE(&kit, peer_reachable(peer_of_id(leader->cluster, id)));
@@ -440,11 +440,11 @@ Test(write_batch, a_payload_may_exceed_the_bound_of_the_wal)
     random_seed(&random, 1);
     for (size_t i = 0; i < bytes; i++) value[i] = (char)random_below(&random, 256); /* This does not compress. */
     for (uint32_t i = 0; i < 3; i++) {
-        kit.nodes[i].replica->settings.snapshot_wal_bytes = kit.nodes[i].setup.snapshot_wal_bytes = 1u << 20;
+        kit.nodes[i].wal_node->settings.snapshot_wal_bytes = kit.nodes[i].setup.snapshot_wal_bytes = 1u << 20;
         kit.nodes[i].cluster->settings.chunk_bytes = 0;
     }
     kit_run(&kit, 10);
-    cr_assert_lt(second->replica->limits.entries_until, bytes / 2);
+    cr_assert_lt(second->wal_node->limits.entries_until, bytes / 2);
     /* EXEC and scripts produce such a payload without an upload. */
     begin(leader, &writer);
     say(&writer, "MULTI");
@@ -459,7 +459,7 @@ Test(write_batch, a_payload_may_exceed_the_bound_of_the_wal)
     KIT_WHILE(&kit, writer.n < 2 || !has(second, "large") || !has(third, "large"));
     cr_assert_str_eq(writer.output, "*1\r\n+OK\r\n");
     cr_assert_geq(group_of(leader)->last_index, before + 10);
-    cr_assert_gt(second->replica->status.snapshots, 0);
+    cr_assert_gt(second->wal_node->status.snapshots, 0);
 }
 
 static const char *transaction_of(const char *const *lines)
@@ -569,7 +569,7 @@ Test(write_batch, a_removal_does_not_wait_forever_behind_writes)
 
 Test(write_batch, preimages_make_leaders_and_followers_wait)
 {
-    struct store *stores[] = {group_of(leader)->replica->store, group_of(third)->replica->store};
+    struct store *stores[] = {group_of(leader)->wal_node->store, group_of(third)->wal_node->store};
 
     for (int i = 0; i < 2; i++) {
         checkpoint_set_bound(stores[i], 1);

@@ -5,7 +5,7 @@
 #include "plugins/internal/wal/snapshot/snapshotter.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/internal/cluster/cluster_kit.h"
-#include "tests/unit/plugins/internal/wal/replica_kit.h"
+#include "tests/unit/plugins/internal/wal/wal_node_kit.h"
 
 TestSuite(bootstrap, .init = scratch_open, .fini = scratch_close);
 
@@ -54,7 +54,7 @@ Test(bootstrap, a_snapshot_after_a_restart_has_the_members_of_its_index)
     for (uint32_t i = 0; i < 3; i++) {
         kit_start(&kit, i);
         kit_run(&kit, 100);
-        cr_assert(snapshotter_request(kit.nodes[i].replica) && replica_snapshot_step(kit.nodes[i].replica));
+        cr_assert(snapshotter_request(kit.nodes[i].wal_node) && wal_node_snapshot_step(kit.nodes[i].wal_node));
         kit_stop(&kit, i);
         kit_start(&kit, i);
         cr_assert_eq(cluster_group_at(kit.nodes[i].cluster, 0)->member->voters.n_others, 2);
@@ -239,7 +239,7 @@ Test(bootstrap, opens_without_one_that_has_joined_but_not_without_two)
     cr_assert_eq(kit.nodes[0].cluster->identity_file->state, CLUSTER_FILE_JOINED);
     kit_start(&kit, 1);
     run_until_in(&kit, 0, CLUSTER_FILE_STARTED);
-    for (uint32_t i = 0; i < replica_n_ids(kit.nodes[0].cluster->replica); i++)
+    for (uint32_t i = 0; i < wal_node_n_ids(kit.nodes[0].cluster->wal_node); i++)
         cr_assert_eq(member_majority(cluster_group_at(kit.nodes[0].cluster, i)->member), 2);
     cr_assert_geq(kit.nodes[0].cluster->protocol, PROTOCOL_NEWEST);
     kit_start(&kit, 2);
@@ -405,13 +405,13 @@ Test(bootstrap, a_node_with_a_new_disk_takes_its_old_place)
     kit_start_all(&kit);
     kit_until(&kit, kit_settled, 10000);
     cr_assert(kit_set(&kit, "key", "value"));
-    old = kit.nodes[1].replica->self;
+    old = kit.nodes[1].wal_node->self;
     kit_stop(&kit, 1);
     kit_wipe(&kit, 1);
     kit_start(&kit, 1);
     kit_until(&kit, kit_settled, 60000);
     check_active(&kit, 3);
-    cr_assert_neq(kit.nodes[1].replica->self, old);
+    cr_assert_neq(kit.nodes[1].wal_node->self, old);
     cr_assert_eq(members_state(kit.nodes[0].cluster->members, old), MEMBER_REMOVED);
     kit_run(&kit, 500);
     cr_assert(kit_has(&kit, 1, "key"));
@@ -510,7 +510,7 @@ static uint32_t put_back_an_old_disk(struct kit *kit)
     kit_until(kit, kit_settled, 10000);
     cr_assert(kit_set(kit, "key", "value"));
     kit_run(kit, 1000);
-    while (leader_of(kit->nodes[0].cluster, 0) == kit->nodes[victim].replica->self) victim++;
+    while (leader_of(kit->nodes[0].cluster, 0) == kit->nodes[victim].wal_node->self) victim++;
     old = disk_sim_clone(kit->nodes[victim].disk);
     for (int i = 0; i < 30; i++) { /* of all groups */
         char key[16];

@@ -4,7 +4,7 @@
 
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/internal/cluster/cluster_kit.h"
-#include "tests/unit/plugins/internal/wal/replica_kit.h"
+#include "tests/unit/plugins/internal/wal/wal_node_kit.h"
 
 TestSuite(force_new_cluster, .init = scratch_open, .fini = scratch_close);
 
@@ -179,14 +179,14 @@ static bool wants(struct kit *kit, uint32_t group, uint32_t node)
     uint32_t n = reconciler_placement(kit->nodes[0].cluster, group, &ids);
 
     for (uint32_t i = 0; i < n; i++)
-        if (ids[i] == kit->nodes[node].replica->self) return true;
+        if (ids[i] == kit->nodes[node].wal_node->self) return true;
     return false;
 }
 
 /* choose_pair - two nodes that the registry can do without, and some other group cannot. */
 static void choose_pair(struct kit *kit, uint32_t ret[2])
 {
-    uint32_t metadata = replica_n_groups(kit->nodes[0].replica);
+    uint32_t metadata = wal_node_n_groups(kit->nodes[0].wal_node);
 
     for (ret[0] = 0; ret[0] < 5; ret[0]++)
         for (ret[1] = ret[0] + 1; ret[1] < 5; ret[1]++)
@@ -261,7 +261,7 @@ static uint32_t n_led(const struct kit_node *node)
 {
     uint32_t n = 0;
 
-    for (uint32_t i = 0; i < replica_n_ids(node->cluster->replica); i++)
+    for (uint32_t i = 0; i < wal_node_n_ids(node->cluster->wal_node); i++)
         n += member_leads(cluster_group_at(node->cluster, i));
     return n;
 }
@@ -380,9 +380,9 @@ static void take_snapshot(struct kit_node *node)
 {
     struct error error;
 
-    cr_assert_eq(replica_snapshot_start(node->replica, &error), 0, "%s", error.text);
+    cr_assert_eq(wal_node_snapshot_start(node->wal_node, &error), 0, "%s", error.text);
     kit_run(node->kit, 1000);
-    cr_assert_eq(replica_snapshot_wait(node->replica, 0, &error), 0, "%s", error.text);
+    cr_assert_eq(wal_node_snapshot_wait(node->wal_node, 0, &error), 0, "%s", error.text);
 }
 
 Test(force_new_cluster, a_backup_of_a_member_founds_a_cluster)
@@ -436,7 +436,7 @@ Test(force_new_cluster, a_backup_of_one_group_founds_a_cluster)
     kit.nodes[3].setup.n_groups = 4; /* the backup knows better */
     kit_start(&kit, 3);
     kit_until(&kit, kit_settled, 10000);
-    cr_assert_eq(replica_n_groups(kit.nodes[3].replica), 1);
+    cr_assert_eq(wal_node_n_groups(kit.nodes[3].wal_node), 1);
     check_keys(&kit, 3, N_KEYS);
     kit_close(&kit);
 }

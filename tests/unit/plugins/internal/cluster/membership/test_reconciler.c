@@ -22,7 +22,7 @@ static uint32_t n_led(struct kit *kit, uint32_t i)
 {
     uint32_t n = 0;
 
-    for (uint32_t g = 0; g < replica_n_ids(kit->nodes[i].cluster->replica); g++)
+    for (uint32_t g = 0; g < wal_node_n_ids(kit->nodes[i].cluster->wal_node); g++)
         n += cluster_group_at(kit->nodes[i].cluster, g)->member->leads;
     return n;
 }
@@ -41,7 +41,7 @@ Test(reconciler, a_node_that_is_to_go_is_emptied_then_removed)
     uint64_t id;
 
     open_settled(&kit, 4, 0);
-    id = kit.nodes[3].replica->self;
+    id = kit.nodes[3].wal_node->self;
     cr_assert(kit_set(&kit, "key", "value"));
     cr_assert_eq(cluster_leave(kit.nodes[3].cluster, "node-d", &error), 0, "%s", error.text);
     kit_until(&kit, d_is_removed, 60000);
@@ -141,7 +141,7 @@ Test(reconciler, a_group_is_led_by_whom_an_operator_wants)
 
         cr_assert_eq(cluster_transfer(asked, 2, kit.nodes[i % 3].name, &error), 0, "%s", error.text);
         kit_run(&kit, 6000);
-        cr_assert_eq(leader_of(kit.nodes[2].cluster, 2), kit.nodes[i % 3].replica->self);
+        cr_assert_eq(leader_of(kit.nodes[2].cluster, 2), kit.nodes[i % 3].wal_node->self);
     }
     cr_assert_eq(cluster_rebalance(kit.nodes[1].cluster, &error), 0);
     kit_until(&kit, kit_settled, 5000);
@@ -239,7 +239,7 @@ static void live(struct kit *kit, struct random *random, uint32_t turn)
     struct kit_node *node = &kit->nodes[i];
     struct error error = {0};
     char key[16];
-    uint64_t id = node->replica->self;
+    uint64_t id = node->wal_node->self;
 
     snprintf(key, sizeof key, "turn-%u", turn);
     switch (random_below(random, 5)) {

@@ -83,11 +83,11 @@ static void open_with_20(struct kit *kit, uint8_t uuid[16], uint64_t *ret_at)
         snprintf(key, sizeof key, "%d", i);
         cr_assert(kit_set(kit, key, "value"));
         if (i != 9) continue;
-        *ret_at = kit->nodes[0].replica->groups[0].applied;
-        cr_assert_eq(replica_snapshot_start(kit->nodes[0].replica, &error), 0, "%s", error.text);
+        *ret_at = kit->nodes[0].wal_node->groups[0].applied;
+        cr_assert_eq(wal_node_snapshot_start(kit->nodes[0].wal_node, &error), 0, "%s", error.text);
         kit_run(kit, 500);
     }
-    memcpy(uuid, kit->nodes[0].replica->uuid, 16);
+    memcpy(uuid, kit->nodes[0].wal_node->uuid, 16);
     kit_stop(kit, 0);
 }
 

@@ -73,7 +73,7 @@ Test(settings_protocol, random_messages_do_no_harm)
     settings_sim_start(&sim, &node, "node", kit.nodes[0].cluster, NULL, NULL);
     for (int i = 0; i < 100000; i++) {
         for (size_t k = 0; k < sizeof at; k++) at[k] = (char)random_below(&sim.random, 4);
-        if (i % 2 == 0) le_put(at + 2, kit.nodes[i % 3].replica->self, 8);
+        if (i % 2 == 0) le_put(at + 2, kit.nodes[i % 3].wal_node->self, 8);
         int rc = settings_receive(node.protocol, slice_of(at, random_below(&sim.random, sizeof at)));
 
         cr_assert(rc == 0 || rc == LOOM_E_INVALID);

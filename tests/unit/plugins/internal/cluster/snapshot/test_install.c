@@ -15,7 +15,7 @@
 #include "plugins/internal/cluster/snapshot/install_private.h"
 #include "plugins/internal/wal/state/sequencer.h"
 #include "plugins/internal/wal/write/worker.h"
-#include "tests/kit/replica_kit.h"
+#include "tests/kit/wal_node_kit.h"
 #include "tests/unit/plugins/internal/cluster/cluster_kit.h"
 
 #define GROUPS 4u
@@ -25,7 +25,7 @@ TestSuite(install, .timeout = 120);
 /* ---- what stands in for the rest of the cluster ---------------------------------------------- */
 
 struct node {
-    struct replica_kit kit;
+    struct wal_node_kit kit;
     struct cluster cluster;
     bool cut;                                 /* nothing gets to it, or from it */
     uint64_t n_frames[INSTALL_INSTALLED + 1]; /* that it has sent */
@@ -55,17 +55,17 @@ static void belong(struct cluster *c, struct error *error)
     cluster_file_publish(c);
 }
 
-static int opened(struct replica_kit *kit)
+static int opened(struct wal_node_kit *kit)
 {
     struct node *node = kit->setup.arg, *other = &nodes[node == &nodes[0]];
     struct cluster *c = &node->cluster;
 
     memset(c, 0, sizeof *c);
-    c->replica = kit->replica;
-    c->replica->cluster = c;
-    c->replica->sequencer = &sequencer_replicated;
+    c->wal_node = kit->wal_node;
+    c->wal_node->cluster = c;
+    c->wal_node->sequencer = &sequencer_replicated;
     c->settings = (struct cluster_settings){.election_ms = 300, .heartbeat_ms = 100, .wait_ms = 1000, .wake = no_wake};
-    cr_assert_eq(replica_attach_logs(kit->replica, &kit->error), 0);
+    cr_assert_eq(wal_node_attach_logs(kit->wal_node, &kit->error), 0);
     cr_assert_eq(reconciler_open(c, &kit->error), 0);
     c->record.is_awaited = false; /* These nodes have no membership group that could bring the record. */
     pthread_mutex_init(&c->lock, NULL);
@@ -76,17 +76,17 @@ static int opened(struct replica_kit *kit)
     link_out_open(c->peers[0].out);
     c->peers[0].id = other == &nodes[0] ? 1 : 2;
     snprintf(c->peers[0].name, sizeof c->peers[0].name, "%s", other == &nodes[0] ? "one" : "two");
-    kit->replica->self = node == &nodes[0] ? 1 : 2;
+    kit->wal_node->self = node == &nodes[0] ? 1 : 2;
     cr_assert_eq(checks_open(c, &kit->error), 0);
     return installs_open(c, &kit->error);
 }
 
-static void closing(struct replica_kit *kit)
+static void closing(struct wal_node_kit *kit)
 {
     struct node *node = kit->setup.arg;
     struct cluster *c = &node->cluster;
 
-    for (uint32_t i = 0; i < replica_ids_max(c->replica); i++) {
+    for (uint32_t i = 0; i < wal_node_ids_max(c->wal_node); i++) {
         struct group *group = cluster_group_at(c, i);
 
         member_close(group);
@@ -99,27 +99,27 @@ static void closing(struct replica_kit *kit)
     link_out_free(c->peers[0].out);
     reconciler_close(c);
     message_in_free(&c->in);
-    c->replica->cluster = NULL;
-    c->replica->sequencer = &sequencer_standalone;
+    c->wal_node->cluster = NULL;
+    c->wal_node->sequencer = &sequencer_standalone;
 }
 
 static void start(struct node *node)
 {
-    cr_assert_eq(replica_kit_start(&node->kit), 0, "%s", node->kit.error.text);
+    cr_assert_eq(wal_node_kit_start(&node->kit), 0, "%s", node->kit.error.text);
     node->cluster.queue = node->kit.queues[0].queue;
     node->cluster.started = true;
 }
 
 static void make(uint32_t i)
 {
-    replica_kit_init(&nodes[i].kit, &(struct replica_kit_setup){.n_groups = GROUPS,
-                                                                .n_partitions = 8,
-                                                                .sync = WAL_SYNC_ALWAYS,
-                                                                .segment_bytes = 1u << 20,
-                                                                .node_id = i ? "two" : "one",
-                                                                .opened = opened,
-                                                                .closing = closing,
-                                                                .arg = &nodes[i]});
+    wal_node_kit_init(&nodes[i].kit, &(struct wal_node_kit_setup){.n_groups = GROUPS,
+                                                                  .n_partitions = 8,
+                                                                  .sync = WAL_SYNC_ALWAYS,
+                                                                  .segment_bytes = 1u << 20,
+                                                                  .node_id = i ? "two" : "one",
+                                                                  .opened = opened,
+                                                                  .closing = closing,
+                                                                  .arg = &nodes[i]});
     nodes[i].kit.settings.inline_wal = nodes[i].kit.settings.inline_snapshots = true;
     nodes[i].kit.settings.trailing_entries = 10;
     start(&nodes[i]);
@@ -146,7 +146,7 @@ static void end(void)
 
         snprintf(dir, sizeof dir, "%s", nodes[i].kit.dir);
         snprintf(lock, sizeof lock, "%s/lock", dir);
-        replica_kit_free(&nodes[i].kit);
+        wal_node_kit_free(&nodes[i].kit);
         unlink(lock);
         rmdir(dir);
     }
@@ -191,8 +191,8 @@ static void turn(struct node *node)
 {
     struct cluster *c = &node->cluster;
 
-    cr_assert_eq(wal_flush(node->kit.replica->log, 20000), 0);
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++)
+    cr_assert_eq(wal_flush(node->kit.wal_node->log, 20000), 0);
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++)
         member_tick(c->queue, cluster_group_at(c, i), clock_boot_ms());
     /* Each worker does one step per turn, so that a test can interrupt an installation. */
     for (uint32_t i = 0; i < GROUPS; i++) {
@@ -206,7 +206,7 @@ static void turn(struct node *node)
         pthread_mutex_unlock(&group->lock);
     }
     installs_tick(c, clock_boot_ms());
-    replica_snapshot_step(node->kit.replica);
+    wal_node_snapshot_step(node->kit.wal_node);
     cr_assert_eq(node->kit.n_fatal, 0, "%s", node->kit.fatal.text);
 }
 
@@ -216,7 +216,7 @@ static bool pass(uint32_t ms, bool (*done)(void))
     for (uint32_t i = 0; i < ms / 10; i++) {
         __atomic_add_fetch(&now_us, 10000, __ATOMIC_RELAXED);
         for (uint32_t k = 0; k < 2; k++)
-            if (nodes[k].kit.replica != NULL) turn(&nodes[k]);
+            if (nodes[k].kit.wal_node != NULL) turn(&nodes[k]);
         for (uint32_t k = 0; k < 2; k++)
             if (ins[k] != NULL)
                 while (carry(&nodes[k], ins[k])) continue;
@@ -235,7 +235,7 @@ static void cut_link(void)
         ins[k] = NULL;
         peer->link = PEER_DOWN;
         link_out_close(peer->out);
-        if (nodes[k].kit.replica != NULL) install_peer_lost(&nodes[k].cluster, peer);
+        if (nodes[k].kit.wal_node != NULL) install_peer_lost(&nodes[k].cluster, peer);
     }
 }
 
@@ -253,15 +253,15 @@ static void join_link(void)
 /* set - on the leader, without a client. */
 static void set(uint32_t group, uint32_t i, uint32_t bytes)
 {
-    struct replica *r = nodes[0].kit.replica;
+    struct wal_node *w = nodes[0].kit.wal_node;
     struct store_key key;
     struct group *g;
     char name[40], *value = calloc(1, bytes + 1);
 
     for (uint32_t k = 0;; k++) { /* a name that lies in this group */
         snprintf(name, sizeof name, "key:%u:%u", i, k);
-        store_key_make(r->store, slice_of(name, strlen(name)), 0, &key);
-        g = group_of_partition(r, key.partition->index);
+        store_key_make(w->store, slice_of(name, strlen(name)), 0, &key);
+        g = group_of_partition(w, key.partition->index);
         if (g->index == group) break;
     }
     struct random random;
@@ -299,8 +299,8 @@ static bool applied(void)
 static void same(void)
 {
     for (uint32_t i = 0; i < GROUPS; i++)
-        cr_assert_eq(replica_kit_digest(&nodes[0].kit, i), replica_kit_digest(&nodes[1].kit, i), "group %u", i);
-    cr_assert_eq(replica_kit_items(&nodes[0].kit), replica_kit_items(&nodes[1].kit));
+        cr_assert_eq(wal_node_kit_digest(&nodes[0].kit, i), wal_node_kit_digest(&nodes[1].kit, i), "group %u", i);
+    cr_assert_eq(wal_node_kit_items(&nodes[0].kit), wal_node_kit_items(&nodes[1].kit));
     cr_assert_eq(memcmp(nodes[1].cluster.members, nodes[0].cluster.members, sizeof(struct members)), 0);
     cr_assert_eq(nodes[1].cluster.members->epoch, 1);
 }
@@ -309,8 +309,8 @@ static void snapshot(struct node *node)
 {
     struct error error = {0};
 
-    cr_assert_eq(replica_snapshot_start(node->kit.replica, &error), 0, "%s", error.text);
-    cr_assert(replica_snapshot_step(node->kit.replica));
+    cr_assert_eq(wal_node_snapshot_start(node->kit.wal_node, &error), 0, "%s", error.text);
+    cr_assert(wal_node_snapshot_step(node->kit.wal_node));
 }
 
 /* submit - to a group of the leader. */
@@ -404,7 +404,7 @@ Test(install, brings_a_lagging_member_up_to_date)
     cr_assert_eq(nodes[1].n_frames[INSTALL_VERIFIED], 3, "two groups with data, and the registry");
     cr_assert_eq(nodes[1].cluster.n_transfers, 3);
     cr_assert_eq(n_parts(&nodes[1]), 0);
-    cr_assert(replica_kit_verify(&nodes[1].kit));
+    cr_assert(wal_node_kit_verify(&nodes[1].kit));
     /* From here on the log is enough, also for what was written meanwhile. */
     fill(0, 1000, 50, 100);
     fill(3, 1000, 5, 100);
@@ -413,7 +413,7 @@ Test(install, brings_a_lagging_member_up_to_date)
     cr_assert_eq(nodes[0].n_frames[INSTALL_BEGIN], 3);
     /* And it survives. */
     cut_link();
-    replica_kit_stop(&nodes[1].kit);
+    wal_node_kit_stop(&nodes[1].kit);
     start(&nodes[1]);
     join_link();
     cr_assert(pass(5000, applied));
@@ -508,11 +508,11 @@ Test(install, begins_again_after_a_crash)
         cr_assert(pass(20000, half ? any_load : any_install));
         cut_link();
         disk_sim_cut(nodes[1].kit.sim, 1);
-        replica_kit_stop(&nodes[1].kit);
+        wal_node_kit_stop(&nodes[1].kit);
         disk_sim_reboot(nodes[1].kit.sim, 7);
         start(&nodes[1]);
         cr_assert_eq(n_parts(&nodes[1]), 0, "swept");
-        cr_assert_eq(replica_kit_items(&nodes[1].kit), 0);
+        cr_assert_eq(wal_node_kit_items(&nodes[1].kit), 0);
         for (uint32_t i = 0; i < 2; i++) cr_assert_eq(cluster_group_at(&nodes[1].cluster, i)->applied, 0);
         join_link();
         cr_assert(pass(20000, applied));
@@ -637,21 +637,21 @@ Test(install, lets_the_log_go)
     lag(100, 100);
     idle = cluster_group_at(&nodes[0].cluster, 0);
     index = idle->applied;
-    oldest = wal_oldest(nodes[0].kit.replica->log);
+    oldest = wal_oldest(nodes[0].kit.wal_node->log);
     for (uint32_t i = 0; i < 4; i++) {
         fill(1, 1000 + 1000 * i, 600, 3000);
         snapshot(&nodes[0]);
     }
-    cr_assert_eq(wal_oldest(nodes[0].kit.replica->log), oldest, "it has entries at hand there");
+    cr_assert_eq(wal_oldest(nodes[0].kit.wal_node->log), oldest, "it has entries at hand there");
     cr_assert_eq(idle->last_index, index);
-    nodes[0].kit.replica->settings.trailing_bytes = 1u << 20;
+    nodes[0].kit.wal_node->settings.trailing_bytes = 1u << 20;
     for (uint32_t i = 0; i < 4; i++) {
         fill(1, 10000 + 1000 * i, 600, 3000);
         snapshot(&nodes[0]);
     }
     cr_assert_leq(idle->last_index, index + 4);
     pass(100, NULL);
-    cr_assert_gt(wal_oldest(nodes[0].kit.replica->log), oldest + (4u << 20));
+    cr_assert_gt(wal_oldest(nodes[0].kit.wal_node->log), oldest + (4u << 20));
     join_link();
     cr_assert(pass(20000, applied));
     same();

@@ -35,7 +35,7 @@ TestSuite(cadence, .init = open_idle, .fini = close_kit, .timeout = 120);
 
 static struct peer *outsider_as_seen_by(uint32_t i)
 {
-    return peer_of_id(kit.nodes[i].cluster, outsider->replica->self);
+    return peer_of_id(kit.nodes[i].cluster, outsider->wal_node->self);
 }
 
 /* run_to_repetition() returns just after the outsider has repeated its messages, so that the next are far away. */

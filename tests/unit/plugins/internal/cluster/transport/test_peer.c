@@ -47,7 +47,7 @@ Test(peer, of_two_connections_both_sides_keep_the_same)
         enum cluster_hello_result met[2][2]; /* [node][connection: dialled by 0, by 1] */
 
         open_apart(&kit);
-        small = kit.nodes[0].replica->self < kit.nodes[1].replica->self ? 0 : 1;
+        small = kit.nodes[0].wal_node->self < kit.nodes[1].wal_node->self ? 0 : 1;
         for (uint32_t i = 0; i < 2; i++)
             for (uint32_t turn = 0; turn < 2; turn++) {
                 uint32_t by = (order >> i & 1) ? 1 - turn : turn;
@@ -72,7 +72,7 @@ Test(peer, a_connection_that_the_other_side_has_lost_is_replaced)
     uint32_t peer, other, small;
 
     open_apart(&kit);
-    small = kit.nodes[0].replica->self < kit.nodes[1].replica->self ? 0 : 1;
+    small = kit.nodes[0].wal_node->self < kit.nodes[1].wal_node->self ? 0 : 1;
     other = 1 - small;
     cr_assert_eq(meet(&kit, small, other, true, &peer), CLUSTER_HELLO_ACCEPTED);
     cluster_link_up(kit.nodes[small].cluster, peer, ms_of(&kit));
@@ -275,7 +275,7 @@ Test(peer, leaders_and_targets_are_known_everywhere)
             const struct kit_node *to = &kit.nodes[targets[k].name[5] - 'a'];
 
             cr_assert(targets[k].linked && targets[k].wanted);
-            cr_assert_eq(targets[k].dials, to->replica->self < kit.nodes[i].replica->self);
+            cr_assert_eq(targets[k].dials, to->wal_node->self < kit.nodes[i].wal_node->self);
         }
     }
     kit_stop(&kit, 3);
@@ -336,7 +336,7 @@ Test(peer, monitor_lines_leave_space_for_other_messages)
     kit_start_all(&kit);
     kit_until(&kit, kit_all_led, 60000);
     struct cluster *c = kit.nodes[0].cluster;
-    uint64_t to = kit.nodes[1].replica->self;
+    uint64_t to = kit.nodes[1].wal_node->self;
 
     cr_assert(cluster_send(c, to, BROADCAST_MONITOR, &line, 1));
     while (cluster_send(c, to, BROADCAST_MONITOR, &line, 1)) continue;

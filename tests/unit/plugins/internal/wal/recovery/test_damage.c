@@ -9,7 +9,7 @@
 
 #include "core/base/log.h"
 #include "tests/kit/scratch.h"
-#include "tests/unit/plugins/internal/wal/replica_kit.h"
+#include "tests/unit/plugins/internal/wal/wal_node_kit.h"
 
 static void quiet(void)
 {
@@ -17,7 +17,7 @@ static void quiet(void)
     log_level_set(LOOM_LOG_ERROR + 1);
 }
 
-TestSuite(replica_damage, .init = quiet, .fini = scratch_close, .timeout = 280);
+TestSuite(wal_node_damage, .init = quiet, .fini = scratch_close, .timeout = 280);
 
 /* Behind the last frame lie zeros, thousands of them: one in so many is enough. */
 #define ZEROS_STEP 61
@@ -41,7 +41,7 @@ static void say_all(struct node *node, const char *const *lines, size_t n)
 {
     for (size_t i = 0; i < n; i++) {
         cr_assert_neq(node_say(node, lines[i])[0], '-', "%s", node->text);
-        cr_assert_eq(replica_flush(node->replica, 10000, NULL), 0);
+        cr_assert_eq(wal_node_flush(node->wal_node, 10000, NULL), 0);
     }
 }
 #define SAY_ALL(node, lines) say_all(node, lines, sizeof(lines) / sizeof *(lines))
@@ -63,7 +63,7 @@ static void make_directory(struct data_dir *ret, bool killed)
     node_say(&node, "SET last word");
     ret->whole = describe_node(&node);
     cr_assert_neq(ret->whole, ret->before_last);
-    cr_assert_eq(replica_flush(node.replica, 10000, &error), 0);
+    cr_assert_eq(wal_node_flush(node.wal_node, 10000, &error), 0);
     if (killed) ret->sim = disk_sim_clone(sim);
     node_stop(&node);
     if (!killed) ret->sim = disk_sim_clone(sim);
@@ -139,7 +139,7 @@ static void flip_all(const struct data_dir *directory, const char *part, bool ma
 }
 
 /* The file that says who we are has a CRC: a spoilt one is refused. */
-Test(replica_damage, SLOW_every_byte_of_the_node_file)
+Test(wal_node_damage, SLOW_every_byte_of_the_node_file)
 {
     struct data_dir directory;
     struct outcomes all = {0};
@@ -151,7 +151,7 @@ Test(replica_damage, SLOW_every_byte_of_the_node_file)
 }
 
 /* A spoilt snapshot is passed over, the older one and the log say the same; never is one refused. */
-Test(replica_damage, SLOW_every_byte_of_the_snapshots)
+Test(wal_node_damage, SLOW_every_byte_of_the_snapshots)
 {
     struct data_dir directory;
     struct outcomes all = {0};
@@ -164,7 +164,7 @@ Test(replica_damage, SLOW_every_byte_of_the_snapshots)
     disk_sim_free(directory.sim);
 }
 
-Test(replica_damage, SLOW_every_byte_of_a_log_that_was_closed)
+Test(wal_node_damage, SLOW_every_byte_of_a_log_that_was_closed)
 {
     struct data_dir directory;
     struct outcomes all = {0};
@@ -176,7 +176,7 @@ Test(replica_damage, SLOW_every_byte_of_a_log_that_was_closed)
 }
 
 /* Only the last write may go: nothing on the disk says that it was ever finished. */
-Test(replica_damage, SLOW_every_byte_of_a_log_that_was_not)
+Test(wal_node_damage, SLOW_every_byte_of_a_log_that_was_not)
 {
     struct data_dir directory;
     struct outcomes all = {0};
@@ -189,7 +189,7 @@ Test(replica_damage, SLOW_every_byte_of_a_log_that_was_not)
 }
 
 /* Both snapshots spoilt: the log that still begins at its first entry says it all. */
-Test(replica_damage, both_snapshots)
+Test(wal_node_damage, both_snapshots)
 {
     struct data_dir directory;
     struct outcomes all = {0};

@@ -7,12 +7,12 @@
 
 #include "core/base/mem.h"
 #include "plugins/internal/wal/state/node.h"
-#include "tests/kit/replica_kit.h"
 #include "tests/kit/store_kit.h"
+#include "tests/kit/wal_node_kit.h"
 
 TestSuite(power, .timeout = 290);
 
-static struct replica_kit kit;
+static struct wal_node_kit kit;
 
 /* One after the other, each in a turn of its own: so the log is in their order, over all groups, and the
  * state after a crash is that after one of them.  Values differ, so that no state comes twice. */
@@ -71,8 +71,8 @@ static const char *line_of(size_t i, char *capacity)
 
 static void open_kit(enum wal_sync sync, uint32_t n_groups)
 {
-    replica_kit_init(&kit, &(struct replica_kit_setup){
-                               .sync = sync, .n_groups = n_groups, .n_partitions = 16, .segment_bytes = 16u << 10});
+    wal_node_kit_init(&kit, &(struct wal_node_kit_setup){
+                                .sync = sync, .n_groups = n_groups, .n_partitions = 16, .segment_bytes = 16u << 10});
     kit.settings.interval_ms = 1;
 }
 
@@ -84,9 +84,9 @@ static size_t run(size_t from, bool record)
 
     for (size_t i = from; i < N_LINES; i++) {
         if (strcmp(lines[i], "SNAPSHOT") == 0) {
-            replica_kit_snapshot(&kit);
+            wal_node_kit_snapshot(&kit);
         } else {
-            const char *output = replica_kit_say(&kit, 0, line_of(i, capacity));
+            const char *output = wal_node_kit_say(&kit, 0, line_of(i, capacity));
 
             if (output == NULL) return i;
             /* After a crash in between others than in order; never an error. */
@@ -95,7 +95,7 @@ static size_t run(size_t from, bool record)
                       "%s: %s", lines[i], output);
             if (strstr(output, "-MISCONF") || strstr(output, "no memory") || strstr(output, "out of memory")) return i;
         }
-        if (record) state[i + 1] = replica_kit_digest(&kit, UINT32_MAX);
+        if (record) state[i + 1] = wal_node_kit_digest(&kit, UINT32_MAX);
     }
     return N_LINES;
 }
@@ -107,7 +107,7 @@ static size_t n_good(const char *output)
     size_t n = 0;
 
     if (output == NULL) {
-        for (; n < replica_kit_answered(&kit, 0); n++) {
+        for (; n < wal_node_kit_answered(&kit, 0); n++) {
             const struct request *request = kit.queues[0].sent[n].request;
 
             if (request == NULL || request->long_reply != NULL ||
@@ -129,17 +129,17 @@ static size_t run_many(size_t from)
         size_t n = 0;
 
         for (; n < 7 && i + n < N_LINES && strcmp(lines[i + n], "SNAPSHOT") != 0; n++) {
-            replica_kit_send(&kit, 0, line_of(i + n, capacity));
-            replica_kit_turn(&kit, 0);
+            wal_node_kit_send(&kit, 0, line_of(i + n, capacity));
+            wal_node_kit_turn(&kit, 0);
         }
         bool snapshot = i + n < N_LINES && strcmp(lines[i + n], "SNAPSHOT") == 0;
 
         /* It begins while they are in progress. */
-        if (snapshot) replica_snapshot_start(kit.replica, &kit.error);
-        size_t good = n_good(replica_kit_wait(&kit, 0));
+        if (snapshot) wal_node_snapshot_start(kit.wal_node, &kit.error);
+        size_t good = n_good(wal_node_kit_wait(&kit, 0));
 
         if (good < n) return i + good;
-        if (snapshot) replica_snapshot_wait(kit.replica, REPLICA_KIT_DEADLINE_MS, &kit.error);
+        if (snapshot) wal_node_snapshot_wait(kit.wal_node, WAL_NODE_KIT_DEADLINE_MS, &kit.error);
         i += n + snapshot;
     }
     return N_LINES;
@@ -148,10 +148,10 @@ static size_t run_many(size_t from)
 static void record_states(uint32_t n_groups)
 {
     open_kit(WAL_SYNC_ALWAYS, n_groups);
-    cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
-    state[0] = replica_kit_digest(&kit, UINT32_MAX);
+    cr_assert_eq(wal_node_kit_start(&kit), 0, "%s", kit.error.text);
+    state[0] = wal_node_kit_digest(&kit, UINT32_MAX);
     cr_assert_eq(run(0, true), N_LINES);
-    replica_kit_free(&kit);
+    wal_node_kit_free(&kit);
 }
 
 /* found - the newest command whose state this is; SIZE_MAX: of none. */
@@ -173,13 +173,13 @@ static size_t first_found(uint64_t digest)
 /* check - after a recovery: at least so many commands, at most those in progress more than were answered. */
 static size_t check(bool many, size_t acknowledged, size_t at_least, uint64_t k, uint64_t seed)
 {
-    size_t at = found(replica_kit_digest(&kit, UINT32_MAX));
+    size_t at = found(wal_node_kit_digest(&kit, UINT32_MAX));
 
     cr_assert_neq(at, SIZE_MAX, "k %lu, seed %lu: %zu answered, and this is the state after none of them", k, seed,
                   acknowledged);
     cr_assert_geq(at, at_least, "k %lu, seed %lu: %zu answered, %zu are there", k, seed, acknowledged, at);
     cr_assert_leq(first_found(state[at]), acknowledged + (many ? 7 : 1), "k %lu, seed %lu", k, seed);
-    cr_assert(replica_kit_verify(&kit), "k %lu, seed %lu", k, seed);
+    cr_assert(wal_node_kit_verify(&kit), "k %lu, seed %lu", k, seed);
     return at;
 }
 
@@ -193,7 +193,7 @@ static bool one_life(enum wal_sync sync, uint32_t n_groups, bool many, uint64_t 
     open_kit(sync, n_groups);
     for (int life = 0; life < 3; life++) {
         disk_sim_cut(kit.sim, life == 0 ? k : life == 1 ? second : 0);
-        int rc = replica_kit_start(&kit);
+        int rc = wal_node_kit_start(&kit);
 
         if (rc == 0) {
             if (life > 0) acknowledged = check(many, acknowledged, sync == WAL_SYNC_ALWAYS ? acknowledged : 0, k, seed);
@@ -201,15 +201,15 @@ static bool one_life(enum wal_sync sync, uint32_t n_groups, bool many, uint64_t 
         } else {
             cr_assert(disk_sim_dark(kit.sim), "k %lu, seed %lu, life %d: %s", k, seed, life, kit.error.text);
         }
-        replica_kit_stop(&kit);
+        wal_node_kit_stop(&kit);
         was_cut |= disk_sim_dark(kit.sim);
         if (disk_sim_dark(kit.sim)) disk_sim_reboot(kit.sim, seed * 31 + (uint64_t)life);
     }
     /* The last life was whole. */
-    cr_assert_eq(replica_kit_start(&kit), 0, "k %lu, seed %lu: %s", k, seed, kit.error.text);
+    cr_assert_eq(wal_node_kit_start(&kit), 0, "k %lu, seed %lu: %s", k, seed, kit.error.text);
     cr_assert_eq(acknowledged, N_LINES);
-    cr_assert_eq(replica_kit_digest(&kit, UINT32_MAX), state[N_LINES], "k %lu, seed %lu", k, seed);
-    replica_kit_free(&kit);
+    cr_assert_eq(wal_node_kit_digest(&kit, UINT32_MAX), state[N_LINES], "k %lu, seed %lu", k, seed);
+    wal_node_kit_free(&kit);
     return was_cut;
 }
 

@@ -9,7 +9,7 @@
 #include "plugins/internal/wal/state/apply.h"
 #include "plugins/internal/wal/state/node.h"
 #include "tests/kit/scratch.h"
-#include "tests/unit/plugins/internal/wal/replica_kit.h"
+#include "tests/unit/plugins/internal/wal/wal_node_kit.h"
 
 #define T0 UINT64_C(1700000000000)
 

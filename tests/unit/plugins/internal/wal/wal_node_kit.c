@@ -1,5 +1,5 @@
-/* This file implements the test helpers that replica_kit.h declares. */
-#include "tests/unit/plugins/internal/wal/replica_kit.h"
+/* This file implements the test helpers that wal_node_kit.h declares. */
+#include "tests/unit/plugins/internal/wal/wal_node_kit.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -59,18 +59,18 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
 
 static int recover(struct node *node, struct disk_sim *sim, struct error *error)
 {
-    struct replica_settings settings = {.dir = scratch_dir(),
-                                        .disk = disk_sim_disk(sim),
-                                        .node_id = "unit",
-                                        .n_groups = NODE_PARTITIONS,
-                                        .sync = WAL_SYNC_INTERVAL,
-                                        .interval_ms = 10,
-                                        .segment_bytes = NODE_SEGMENT_BYTES,
-                                        .snapshot_memory_bytes = 1 << 20,
-                                        .fatal = on_fatal};
-    int rc = replica_open(&settings, node->store, &node->replica, error);
+    struct wal_node_settings settings = {.dir = scratch_dir(),
+                                         .disk = disk_sim_disk(sim),
+                                         .node_id = "unit",
+                                         .n_groups = NODE_PARTITIONS,
+                                         .sync = WAL_SYNC_INTERVAL,
+                                         .interval_ms = 10,
+                                         .segment_bytes = NODE_SEGMENT_BYTES,
+                                         .snapshot_memory_bytes = 1 << 20,
+                                         .fatal = on_fatal};
+    int rc = wal_node_open(&settings, node->store, &node->wal_node, error);
 
-    return rc == 0 ? replica_recover(node->replica, error) : rc;
+    return rc == 0 ? wal_node_recover(node->wal_node, error) : rc;
 }
 
 int node_start(struct node *node, struct disk_sim *sim, struct error *error)
@@ -84,14 +84,14 @@ int node_start(struct node *node, struct disk_sim *sim, struct error *error)
     cr_assert_not_null(node->store);
     rc = recover(node, sim, error);
     if (rc != 0) {
-        replica_close(node->replica);
+        wal_node_close(node->wal_node);
         store_close(node->store);
         return rc;
     }
     const struct submit_queue_hooks hooks = {.wake = on_wake, .done = on_done, .arg = node};
 
     cr_assert_eq(executor_open(&node->executor, node->store, error), 0);
-    node->queue = submit_queue_open(node->replica, &node->executor, &hooks, error);
+    node->queue = submit_queue_open(node->wal_node, &node->executor, &hooks, error);
     cr_assert_not_null(node->queue);
     node->executor.hooks = (struct execute_hooks){.propose = on_propose, .arg = node};
     session_init(&node->session, 1);
@@ -101,11 +101,11 @@ int node_start(struct node *node, struct disk_sim *sim, struct error *error)
 
 void node_stop(struct node *node)
 {
-    replica_stop(node->replica);
+    wal_node_stop(node->wal_node);
     session_close(&node->session);
     submit_queue_close(node->queue);
     executor_close(&node->executor);
-    replica_close(node->replica);
+    wal_node_close(node->wal_node);
     store_close(node->store);
     reply_free(&node->reply);
 }
@@ -151,8 +151,8 @@ void node_save(struct node *node)
 {
     struct error error = {0};
 
-    cr_assert_eq(replica_snapshot_start(node->replica, &error), 0, "%s", error.text);
-    cr_assert_eq(replica_snapshot_wait(node->replica, 30000, &error), 0, "%s", error.text);
+    cr_assert_eq(wal_node_snapshot_start(node->wal_node, &error), 0, "%s", error.text);
+    cr_assert_eq(wal_node_snapshot_wait(node->wal_node, 30000, &error), 0, "%s", error.text);
 }
 
 struct capture {

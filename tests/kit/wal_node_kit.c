@@ -1,5 +1,5 @@
-/* This file implements the test helpers that replica_kit.h declares. */
-#include "tests/kit/replica_kit.h"
+/* This file implements the test helpers that wal_node_kit.h declares. */
+#include "tests/kit/wal_node_kit.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -35,12 +35,12 @@ static void register_commands(void)
 
 static void on_fatal(void *arg, const struct error *error)
 {
-    struct replica_kit *kit = arg;
+    struct wal_node_kit *kit = arg;
 
     if (__atomic_load_n(&kit->n_fatal, __ATOMIC_RELAXED) == 0) kit->fatal = *error;
     __atomic_add_fetch(&kit->n_fatal, 1, __ATOMIC_RELEASE);
     for (uint32_t i = 0; i < kit->setup.n_queues; i++) {
-        struct replica_kit_queue *queue = &kit->queues[i];
+        struct wal_node_kit_queue *queue = &kit->queues[i];
 
         pthread_mutex_lock(&queue->lock);
         queue->woken = true;
@@ -49,7 +49,7 @@ static void on_fatal(void *arg, const struct error *error)
     }
 }
 
-void replica_kit_init(struct replica_kit *kit, const struct replica_kit_setup *setup)
+void wal_node_kit_init(struct wal_node_kit *kit, const struct wal_node_kit_setup *setup)
 {
     memset(kit, 0, sizeof *kit);
     kit->setup = *setup;
@@ -63,8 +63,8 @@ void replica_kit_init(struct replica_kit *kit, const struct replica_kit_setup *s
     scratch_open();
     snprintf(kit->dir, sizeof kit->dir, "%s", scratch_dir());
     if (!setup->real_disk) kit->sim = disk_sim_new();
-    kit->now_ms = REPLICA_KIT_NOW_MS;
-    kit->settings = (struct replica_settings){
+    kit->now_ms = WAL_NODE_KIT_NOW_MS;
+    kit->settings = (struct wal_node_settings){
         .dir = kit->dir,
         .disk = kit->sim != NULL ? disk_sim_disk(kit->sim) : NULL,
         .node_id = setup->node_id != NULL ? setup->node_id : "kit",
@@ -78,7 +78,7 @@ void replica_kit_init(struct replica_kit *kit, const struct replica_kit_setup *s
         .snapshot_memory_bytes = setup->snapshot_memory_bytes ? setup->snapshot_memory_bytes : 16u << 20,
         .fatal = on_fatal,
         .arg = kit};
-    for (uint32_t i = 0; i < REPLICA_KIT_QUEUES; i++) {
+    for (uint32_t i = 0; i < WAL_NODE_KIT_QUEUES; i++) {
         pthread_condattr_t monotonic;
 
         kit->queues[i].kit = kit;
@@ -90,11 +90,11 @@ void replica_kit_init(struct replica_kit *kit, const struct replica_kit_setup *s
     }
 }
 
-void replica_kit_free(struct replica_kit *kit)
+void wal_node_kit_free(struct wal_node_kit *kit)
 {
-    replica_kit_stop(kit);
+    wal_node_kit_stop(kit);
     if (kit->sim != NULL) disk_sim_free(kit->sim);
-    for (uint32_t i = 0; i < REPLICA_KIT_QUEUES; i++) {
+    for (uint32_t i = 0; i < WAL_NODE_KIT_QUEUES; i++) {
         free(kit->queues[i].output);
         free(kit->queues[i].held);
         pthread_cond_destroy(&kit->queues[i].changed);
@@ -105,15 +105,15 @@ void replica_kit_free(struct replica_kit *kit)
 
 /* ---- hooks --------------------------------------------------------------------------------------- */
 
-static struct replica_kit_sent *slot_new(struct replica_kit_queue *queue)
+static struct wal_node_kit_sent *slot_new(struct wal_node_kit_queue *queue)
 {
-    ASSERT(queue->n_sent < REPLICA_KIT_SENT);
+    ASSERT(queue->n_sent < WAL_NODE_KIT_SENT);
     return &queue->sent[queue->n_sent++];
 }
 
 static enum execute_action on_propose(void *arg, struct call *call, const struct store_key *key)
 {
-    struct replica_kit_queue *queue = arg;
+    struct wal_node_kit_queue *queue = arg;
     struct request *request;
     enum execute_action way = submit_queue_propose(queue->queue, call, key, &request);
 
@@ -126,7 +126,7 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
 
 static void on_hold(void *arg, struct call *call)
 {
-    struct replica_kit_queue *queue = arg;
+    struct wal_node_kit_queue *queue = arg;
 
     (void)call;
     queue->session.waiting = SESSION_HELD;
@@ -135,7 +135,7 @@ static void on_hold(void *arg, struct call *call)
 
 static void on_wake(void *arg)
 {
-    struct replica_kit_queue *queue = arg;
+    struct wal_node_kit_queue *queue = arg;
 
     pthread_mutex_lock(&queue->lock);
     queue->woken = true;
@@ -151,10 +151,10 @@ static void on_done(void *arg, struct request *request)
 
 /* ---- starting and stopping ----------------------------------------------------------------------- */
 
-static int queues_open(struct replica_kit *kit)
+static int queues_open(struct wal_node_kit *kit)
 {
     for (uint32_t i = 0; i < kit->setup.n_queues; i++) {
-        struct replica_kit_queue *queue = &kit->queues[i];
+        struct wal_node_kit_queue *queue = &kit->queues[i];
         const struct submit_queue_hooks hooks = {.wake = on_wake, .done = on_done, .arg = queue};
         int rc = executor_open(&queue->executor, kit->store, &kit->error);
 
@@ -163,13 +163,13 @@ static int queues_open(struct replica_kit *kit)
         queue->session.authenticated = true;
         queue->executor.hooks = (struct execute_hooks){.propose = on_propose, .hold = on_hold, .arg = queue};
         queue->woken = false;
-        queue->queue = submit_queue_open(kit->replica, &queue->executor, &hooks, &kit->error);
+        queue->queue = submit_queue_open(kit->wal_node, &queue->executor, &hooks, &kit->error);
         if (queue->queue == NULL) return LOOM_E_NOMEM;
     }
     return 0;
 }
 
-int replica_kit_start(struct replica_kit *kit)
+int wal_node_kit_start(struct wal_node_kit *kit)
 {
     const struct store_settings settings = {.n_partitions = kit->setup.n_partitions,
                                             .max_memory = kit->setup.max_memory,
@@ -181,22 +181,22 @@ int replica_kit_start(struct replica_kit *kit)
     __atomic_store_n(&kit->n_fatal, 0, __ATOMIC_RELAXED);
     kit->store = store_kit_open(kit->setup.policy, &settings, &kit->error);
     if (kit->fail_at != 0) mem_fail_at(kit->fail_at);
-    if (kit->store != NULL) rc = replica_open(&kit->settings, kit->store, &kit->replica, &kit->error);
+    if (kit->store != NULL) rc = wal_node_open(&kit->settings, kit->store, &kit->wal_node, &kit->error);
     if (rc == 0 && kit->setup.opened != NULL) rc = kit->setup.opened(kit);
-    if (rc == 0) rc = replica_recover(kit->replica, &kit->error);
+    if (rc == 0) rc = wal_node_recover(kit->wal_node, &kit->error);
     if (rc == 0) rc = queues_open(kit);
-    if (rc != 0) replica_kit_stop(kit);
-    else if (kit->now_ms < replica_newest_timestamp_ms(kit->replica))
-        kit->now_ms = replica_newest_timestamp_ms(kit->replica);
+    if (rc != 0) wal_node_kit_stop(kit);
+    else if (kit->now_ms < wal_node_newest_timestamp_ms(kit->wal_node))
+        kit->now_ms = wal_node_newest_timestamp_ms(kit->wal_node);
     return rc;
 }
 
-static void queue_forget(struct replica_kit_queue *queue)
+static void queue_forget(struct wal_node_kit_queue *queue)
 {
     for (uint32_t i = 0; i < queue->n_sent; i++) {
         if (queue->sent[i].request != NULL && queue->sent[i].request->done) request_free(queue->sent[i].request);
         free(queue->sent[i].text);
-        queue->sent[i] = (struct replica_kit_sent){0};
+        queue->sent[i] = (struct wal_node_kit_sent){0};
     }
     for (uint32_t i = 0; i < queue->n_held; i++) free(queue->held[i]);
     queue->n_sent = queue->n_held = 0;
@@ -207,35 +207,35 @@ static void queue_forget(struct replica_kit_queue *queue)
     queue->executor = (struct executor){0};
 }
 
-void replica_kit_queue_mute(struct replica_kit *kit, uint32_t i)
+void wal_node_kit_queue_mute(struct wal_node_kit *kit, uint32_t i)
 {
     queue_forget(&kit->queues[i]); /* first: from then on any thread may free what is in progress */
     submit_queue_mute(kit->queues[i].queue);
 }
 
-void replica_kit_queue_close(struct replica_kit *kit, uint32_t i)
+void wal_node_kit_queue_close(struct wal_node_kit *kit, uint32_t i)
 {
     queue_forget(&kit->queues[i]);
     submit_queue_close(kit->queues[i].queue);
     kit->queues[i].queue = NULL;
 }
 
-void replica_kit_stop(struct replica_kit *kit)
+void wal_node_kit_stop(struct wal_node_kit *kit)
 {
-    if (kit->replica != NULL) replica_stop(kit->replica);
-    for (uint32_t i = 0; i < kit->setup.n_queues; i++) replica_kit_queue_close(kit, i);
-    if (kit->replica != NULL && kit->setup.closing != NULL) kit->setup.closing(kit);
-    replica_close(kit->replica);
-    kit->replica = NULL;
+    if (kit->wal_node != NULL) wal_node_stop(kit->wal_node);
+    for (uint32_t i = 0; i < kit->setup.n_queues; i++) wal_node_kit_queue_close(kit, i);
+    if (kit->wal_node != NULL && kit->setup.closing != NULL) kit->setup.closing(kit);
+    wal_node_close(kit->wal_node);
+    kit->wal_node = NULL;
     if (kit->store != NULL) store_close(kit->store);
     kit->store = NULL;
 }
 
-int replica_kit_reboot(struct replica_kit *kit, uint64_t seed)
+int wal_node_kit_reboot(struct wal_node_kit *kit, uint64_t seed)
 {
-    replica_kit_stop(kit);
+    wal_node_kit_stop(kit);
     disk_sim_reboot(kit->sim, seed);
-    return replica_kit_start(kit);
+    return wal_node_kit_start(kit);
 }
 
 /* ---- a client ------------------------------------------------------------------------------------ */
@@ -257,7 +257,7 @@ static char *text_of(struct reply *reply)
     return text;
 }
 
-static void execute(struct replica_kit_queue *queue, const char *line)
+static void execute(struct wal_node_kit_queue *queue, const char *line)
 {
     size_t bytes = strlen(line);
     char *copy = strdup(line);
@@ -274,9 +274,9 @@ static void execute(struct replica_kit_queue *queue, const char *line)
     free(copy);
 }
 
-void replica_kit_send(struct replica_kit *kit, uint32_t queue_index, const char *line)
+void wal_node_kit_send(struct wal_node_kit *kit, uint32_t queue_index, const char *line)
 {
-    struct replica_kit_queue *queue = &kit->queues[queue_index];
+    struct wal_node_kit_queue *queue = &kit->queues[queue_index];
 
     if (queue->n_held == 0) execute(queue, line);
     else queue->went_on_hold = true;
@@ -286,7 +286,7 @@ void replica_kit_send(struct replica_kit *kit, uint32_t queue_index, const char 
 }
 
 /* resume - held commands, when nothing is in progress. */
-static void resume(struct replica_kit_queue *queue)
+static void resume(struct wal_node_kit_queue *queue)
 {
     while (queue->n_held > 0 && queue->session.waiting != SESSION_HELD) {
         char *line = queue->held[0];
@@ -298,14 +298,14 @@ static void resume(struct replica_kit_queue *queue)
     }
 }
 
-static bool all_done(const struct replica_kit_queue *queue)
+static bool all_done(const struct wal_node_kit_queue *queue)
 {
     for (uint32_t i = 0; i < queue->n_sent; i++)
         if (queue->sent[i].request != NULL && !queue->sent[i].request->done) return false;
     return true;
 }
 
-static void say(struct replica_kit_queue *queue, const char *text)
+static void say(struct wal_node_kit_queue *queue, const char *text)
 {
     size_t n = strlen(text);
 
@@ -318,10 +318,10 @@ static void say(struct replica_kit_queue *queue, const char *text)
 }
 
 /* collect - every request is done: their answers in order. */
-static void collect(struct replica_kit_queue *queue)
+static void collect(struct wal_node_kit_queue *queue)
 {
     for (uint32_t i = 0; i < queue->n_sent; i++) {
-        struct replica_kit_sent *sent = &queue->sent[i];
+        struct wal_node_kit_sent *sent = &queue->sent[i];
 
         if (sent->request != NULL) {
             reply_begin(&queue->reply, sent->request->proto, 0);
@@ -332,25 +332,25 @@ static void collect(struct replica_kit_queue *queue)
         }
         say(queue, sent->text);
         free(sent->text);
-        *sent = (struct replica_kit_sent){0};
+        *sent = (struct wal_node_kit_sent){0};
     }
     queue->n_sent = 0;
     queue->session.waiting = SESSION_CLEAR;
 }
 
 /* lacks_worker() returns true if some group has woken a queue to become its worker. */
-static bool lacks_worker(const struct replica *r)
+static bool lacks_worker(const struct wal_node *w)
 {
-    DATA_GROUPS_EACH (i, r)
-        if (LOAD_RELAXED(r->groups[i].worker.woken_ms) != 0) return true;
+    DATA_GROUPS_EACH (i, w)
+        if (LOAD_RELAXED(w->groups[i].worker.woken_ms) != 0) return true;
     return false;
 }
 
 /* wait_for_wake() waits until the queue is woken. A group may choose any queue as its worker. A server has a thread
  * for each, but here no thread runs the others during the wait, so this queue takes their place. */
-static void wait_for_wake(struct replica_kit_queue *queue)
+static void wait_for_wake(struct wal_node_kit_queue *queue)
 {
-    uint64_t until_ms = clock_boot_ms() + REPLICA_KIT_DEADLINE_MS;
+    uint64_t until_ms = clock_boot_ms() + WAL_NODE_KIT_DEADLINE_MS;
 
     pthread_mutex_lock(&queue->lock);
     while (!queue->woken && clock_boot_ms() < until_ms) {
@@ -358,24 +358,24 @@ static void wait_for_wake(struct replica_kit_queue *queue)
         const struct timespec at = {(time_t)(ns / 1000000000), (long)(ns % 1000000000)};
 
         if (pthread_cond_timedwait(&queue->changed, &queue->lock, &at) != 0)
-            queue->woken |= lacks_worker(queue->kit->replica);
+            queue->woken |= lacks_worker(queue->kit->wal_node);
     }
     bool is_woken = queue->woken;
 
     pthread_mutex_unlock(&queue->lock);
     if (is_woken) return;
-    fprintf(stderr, "replica_kit: timed out waiting for a submit queue to be woken\n");
+    fprintf(stderr, "wal_node_kit: timed out waiting for a submit queue to be woken\n");
     abort();
 }
 
-void replica_kit_turn(struct replica_kit *kit, uint32_t queue)
+void wal_node_kit_turn(struct wal_node_kit *kit, uint32_t queue)
 {
     submit_queue_flush_all(kit->queues[queue].queue, kit->now_ms);
 }
 
-void replica_kit_run(struct replica_kit *kit, uint32_t queue_index)
+void wal_node_kit_run(struct wal_node_kit *kit, uint32_t queue_index)
 {
-    struct replica_kit_queue *queue = &kit->queues[queue_index];
+    struct wal_node_kit_queue *queue = &kit->queues[queue_index];
     bool woken;
 
     pthread_mutex_lock(&queue->lock);
@@ -385,23 +385,23 @@ void replica_kit_run(struct replica_kit *kit, uint32_t queue_index)
     if (woken) submit_queue_run(queue->queue);
 }
 
-void replica_kit_tick(struct replica_kit *kit, uint32_t queue)
+void wal_node_kit_tick(struct wal_node_kit *kit, uint32_t queue)
 {
     submit_queue_tick(kit->queues[queue].queue, kit->now_ms, 100000);
 }
 
-const char *replica_kit_wait(struct replica_kit *kit, uint32_t queue_index)
+const char *wal_node_kit_wait(struct wal_node_kit *kit, uint32_t queue_index)
 {
-    struct replica_kit_queue *queue = &kit->queues[queue_index];
+    struct wal_node_kit_queue *queue = &kit->queues[queue_index];
 
     queue->inline_reply_bytes = 0;
     say(queue, "");
     for (;;) {
-        replica_kit_turn(kit, queue_index);
+        wal_node_kit_turn(kit, queue_index);
         while (!all_done(queue)) {
             if (__atomic_load_n(&kit->n_fatal, __ATOMIC_ACQUIRE) > 0) return NULL;
             wait_for_wake(queue);
-            replica_kit_run(kit, queue_index);
+            wal_node_kit_run(kit, queue_index);
         }
         collect(queue);
         if (queue->n_held == 0) return queue->output;
@@ -409,22 +409,22 @@ const char *replica_kit_wait(struct replica_kit *kit, uint32_t queue_index)
     }
 }
 
-uint32_t replica_kit_answered(struct replica_kit *kit, uint32_t queue_index)
+uint32_t wal_node_kit_answered(struct wal_node_kit *kit, uint32_t queue_index)
 {
-    const struct replica_kit_queue *queue = &kit->queues[queue_index];
+    const struct wal_node_kit_queue *queue = &kit->queues[queue_index];
     uint32_t n = 0;
 
     while (n < queue->n_sent && (queue->sent[n].request == NULL || queue->sent[n].request->done)) n++;
     return n;
 }
 
-const char *replica_kit_say(struct replica_kit *kit, uint32_t queue, const char *line)
+const char *wal_node_kit_say(struct wal_node_kit *kit, uint32_t queue, const char *line)
 {
-    replica_kit_send(kit, queue, line);
-    return replica_kit_wait(kit, queue);
+    wal_node_kit_send(kit, queue, line);
+    return wal_node_kit_wait(kit, queue);
 }
 
-void replica_kit_sendf(struct replica_kit *kit, uint32_t queue, const char *format, ...)
+void wal_node_kit_sendf(struct wal_node_kit *kit, uint32_t queue, const char *format, ...)
 {
     char line[32768];
     va_list args;
@@ -432,10 +432,10 @@ void replica_kit_sendf(struct replica_kit *kit, uint32_t queue, const char *form
     va_start(args, format);
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    replica_kit_send(kit, queue, line);
+    wal_node_kit_send(kit, queue, line);
 }
 
-const char *replica_kit_sayf(struct replica_kit *kit, uint32_t queue, const char *format, ...)
+const char *wal_node_kit_sayf(struct wal_node_kit *kit, uint32_t queue, const char *format, ...)
 {
     char line[32768];
     va_list args;
@@ -443,17 +443,17 @@ const char *replica_kit_sayf(struct replica_kit *kit, uint32_t queue, const char
     va_start(args, format);
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    return replica_kit_say(kit, queue, line);
+    return wal_node_kit_say(kit, queue, line);
 }
 
 /* ---- looking ------------------------------------------------------------------------------------- */
 
-int replica_kit_snapshot(struct replica_kit *kit)
+int wal_node_kit_snapshot(struct wal_node_kit *kit)
 {
-    int rc = replica_snapshot_start(kit->replica, &kit->error);
+    int rc = wal_node_snapshot_start(kit->wal_node, &kit->error);
 
     if (rc != 0) return rc;
-    return replica_snapshot_wait(kit->replica, REPLICA_KIT_DEADLINE_MS, &kit->error);
+    return wal_node_snapshot_wait(kit->wal_node, WAL_NODE_KIT_DEADLINE_MS, &kit->error);
 }
 
 struct digest {
@@ -474,7 +474,7 @@ static void add_entry(void *arg, loom_entry *e)
     value_release(&view);
 }
 
-static void add_partition(struct replica_kit *kit, uint32_t i, struct digest *digest)
+static void add_partition(struct wal_node_kit *kit, uint32_t i, struct digest *digest)
 {
     struct partition *p = store_partition(kit->store, i);
     uint64_t cursor = 0;
@@ -486,7 +486,7 @@ static void add_partition(struct replica_kit *kit, uint32_t i, struct digest *di
     partition_unlock(p);
 }
 
-uint64_t replica_kit_digest(struct replica_kit *kit, uint32_t group)
+uint64_t wal_node_kit_digest(struct wal_node_kit *kit, uint32_t group)
 {
     uint32_t n = store_n_partitions(kit->store), each = n / kit->setup.n_groups;
     struct digest digest = {0};
@@ -496,7 +496,7 @@ uint64_t replica_kit_digest(struct replica_kit *kit, uint32_t group)
     return digest.sum;
 }
 
-uint64_t replica_kit_items(struct replica_kit *kit)
+uint64_t wal_node_kit_items(struct wal_node_kit *kit)
 {
     struct digest digest = {0};
 
@@ -504,4 +504,4 @@ uint64_t replica_kit_items(struct replica_kit *kit)
     return digest.n;
 }
 
-bool replica_kit_verify(struct replica_kit *kit) { return store_kit_verify(kit->store); }
+bool wal_node_kit_verify(struct wal_node_kit *kit) { return store_kit_verify(kit->store); }

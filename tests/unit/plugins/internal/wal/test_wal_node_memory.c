@@ -1,4 +1,4 @@
-/* This file fails each allocation of a replica once. The node must not crash or lose acknowledged writes. The
+/* This file fails each allocation of a WAL node once. The node must not crash or lose acknowledged writes. The
  * sanitizers detect leaks. */
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -8,12 +8,12 @@
 #include "core/base/mem.h"
 #include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/state/node.h"
-#include "tests/kit/replica_kit.h"
 #include "tests/kit/store_kit.h"
+#include "tests/kit/wal_node_kit.h"
 
-TestSuite(replica_memory, .timeout = 290);
+TestSuite(wal_node_memory, .timeout = 290);
 
-static struct replica_kit kit;
+static struct wal_node_kit kit;
 
 /* Each is of keys of its own, so that one that failed changes nothing for the others. */
 static const char *const lines[] = {
@@ -42,7 +42,7 @@ struct acknowledged {
 static bool say(const char *line)
 {
     if (__atomic_load_n(&kit.n_fatal, __ATOMIC_ACQUIRE) > 0) return false;
-    return !refused(replica_kit_say(&kit, 0, line));
+    return !refused(wal_node_kit_say(&kit, 0, line));
 }
 
 static void run(struct acknowledged *ret)
@@ -51,7 +51,7 @@ static void run(struct acknowledged *ret)
 
     for (int round = 0; round < N_ROUNDS; round++) {
         for (size_t i = 0; i < N_LINES; i++) ret->line[round][i] = say(line_of(i, round, capacity));
-        if (round == 1) replica_kit_snapshot(&kit);
+        if (round == 1) wal_node_kit_snapshot(&kit);
         snprintf(capacity, sizeof capacity, "SET h:%d 1", round);
         if (!say("MULTI")) continue;
         bool queued = say(capacity);
@@ -61,14 +61,14 @@ static void run(struct acknowledged *ret)
         bool exec = say("EXEC");
 
         ret->exec[round] = queued && exec && !strcmp(kit.queues[0].output, "*2\r\n+OK\r\n+OK\r\n");
-        if (__atomic_load_n(&kit.n_fatal, __ATOMIC_ACQUIRE) == 0) replica_kit_tick(&kit, 0);
+        if (__atomic_load_n(&kit.n_fatal, __ATOMIC_ACQUIRE) == 0) wal_node_kit_tick(&kit, 0);
         if (kit.queues[0].session.transaction != NULL) say("DISCARD");
     }
 }
 
 static bool there(const char *name, int round)
 {
-    const char *output = replica_kit_sayf(&kit, 0, "EXISTS %s:%d", name, round);
+    const char *output = wal_node_kit_sayf(&kit, 0, "EXISTS %s:%d", name, round);
 
     return output != NULL && !strcmp(output, ":1\r\n");
 }
@@ -92,30 +92,30 @@ static bool one_life(enum wal_sync sync, uint64_t k)
     struct acknowledged acknowledged = {0};
     bool reached;
 
-    replica_kit_init(
-        &kit, &(struct replica_kit_setup){.sync = sync, .n_groups = 4, .n_partitions = 4, .segment_bytes = 16u << 10});
-    cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
+    wal_node_kit_init(
+        &kit, &(struct wal_node_kit_setup){.sync = sync, .n_groups = 4, .n_partitions = 4, .segment_bytes = 16u << 10});
+    cr_assert_eq(wal_node_kit_start(&kit), 0, "%s", kit.error.text);
     mem_fail_at(k);
     run(&acknowledged);
     reached = mem_count() >= k;
-    replica_kit_stop(&kit);
+    wal_node_kit_stop(&kit);
     mem_fail_at(0);
-    cr_assert_eq(replica_kit_start(&kit), 0, "k %lu: %s", k, kit.error.text);
+    cr_assert_eq(wal_node_kit_start(&kit), 0, "k %lu: %s", k, kit.error.text);
     check(&acknowledged, k, "after a failure before");
     /* The same while it recovers: it starts, or says why not; and then it starts. */
-    replica_kit_stop(&kit);
+    wal_node_kit_stop(&kit);
     kit.fail_at = k;
-    int rc = replica_kit_start(&kit);
+    int rc = wal_node_kit_start(&kit);
 
     kit.fail_at = 0;
     reached = mem_count() >= k || reached;
     mem_fail_at(0);
     if (rc == 0) check(&acknowledged, k, "after a failure while recovering");
     else cr_assert_gt(strlen(kit.error.text), 5, "k %lu: %d %s", k, rc, kit.error.text);
-    replica_kit_stop(&kit);
-    cr_assert_eq(replica_kit_start(&kit), 0, "k %lu: %s", k, kit.error.text);
+    wal_node_kit_stop(&kit);
+    cr_assert_eq(wal_node_kit_start(&kit), 0, "k %lu: %s", k, kit.error.text);
     check(&acknowledged, k, "after it");
-    replica_kit_free(&kit);
+    wal_node_kit_free(&kit);
     return reached;
 }
 
@@ -127,10 +127,10 @@ static void lives(enum wal_sync sync)
     cr_assert_gt(k, 80, "%lu allocations are few", k);
 }
 
-Test(replica_memory, every_allocation_always) { lives(WAL_SYNC_ALWAYS); }
-Test(replica_memory, SLOW_every_allocation_interval) { lives(WAL_SYNC_INTERVAL); }
+Test(wal_node_memory, every_allocation_always) { lives(WAL_SYNC_ALWAYS); }
+Test(wal_node_memory, SLOW_every_allocation_interval) { lives(WAL_SYNC_INTERVAL); }
 
-Test(replica_memory, many_groups_share_the_log_cache)
+Test(wal_node_memory, many_groups_share_the_log_cache)
 {
     cr_expect(headroom_log_cache(48 << 20, 1) == 32 << 20 && headroom_log_cache(48 << 20, 16) == 32 << 20);
     cr_expect(headroom_log_cache(512 << 20, 16) == 64 << 20 && headroom_log_cache(0, 16) == 128 << 20);

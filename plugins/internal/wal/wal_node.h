@@ -1,5 +1,5 @@
-/* The replica is the node's state machine together with its write-ahead log (WAL). A write is
- * proposed, made durable, committed and then applied. After a restart the replica recovers the data
+/* A WAL node is the node's state machine together with its write-ahead log (WAL). A write is
+ * proposed, made durable, committed and then applied. After a restart it recovers the data
  * from a snapshot and the WAL.
  *
  *   request (a client's command) -> submit queue (one thread's requests, batched by group)
@@ -10,18 +10,18 @@
  * path of a command.
  *
  * Locks: The lock order is groups (ascending), then partitions (ascending), then the WAL. */
-#ifndef PLUGINS_INTERNAL_WAL_REPLICA_H
-#define PLUGINS_INTERNAL_WAL_REPLICA_H
+#ifndef PLUGINS_INTERNAL_WAL_WAL_NODE_H
+#define PLUGINS_INTERNAL_WAL_WAL_NODE_H
 
 #include "core/command/execute.h"
 #include "plugins/internal/wal/files/snapshot.h"
 #include "plugins/internal/wal/files/wal.h"
 
-#define REPLICA_GROUPS_MAX 256u
-#define REPLICA_IDS_MAX (REPLICA_GROUPS_MAX + 1) /* The data groups plus the membership group. */
-#define REPLICA_QUEUES_MAX 65u /* One queue for each I/O thread, plus the cluster's queue. */
+#define WAL_NODE_GROUPS_MAX 256u
+#define WAL_NODE_IDS_MAX (WAL_NODE_GROUPS_MAX + 1) /* The data groups plus the membership group. */
+#define WAL_NODE_QUEUES_MAX 65u /* One queue for each I/O thread, plus the cluster's queue. */
 
-struct replica_settings {
+struct wal_node_settings {
     const char *dir;
     struct disk *disk; /* Disk implementation. NULL selects the real file system. */
     const char *node_id;
@@ -55,7 +55,7 @@ struct replica_settings {
     uint64_t trailing_entries, trailing_bytes;
     bool inline_wal,
         /* If set, the WAL or the snapshots get no background thread. Tests use this, with
-         * replica_snapshot_step(). */
+         * wal_node_snapshot_step(). */
         inline_snapshots;
     /* fatal() must log the error and exit, because the node cannot continue (for example after a
      * failed fsync). It does not return in production. Any thread may call it. */
@@ -63,21 +63,21 @@ struct replica_settings {
     void *arg;
 };
 
-enum replica_phase {
-    REPLICA_OPENING = 0, /* Reading the node identity and the manifests. */
-    REPLICA_LOADING,     /* Loading a snapshot. */
-    REPLICA_REPLAYING,   /* Replaying the WAL after the snapshot. */
-    REPLICA_READY,
-    REPLICA_FAILED,
-    REPLICA_CLOSED
+enum wal_node_phase {
+    WAL_NODE_OPENING = 0, /* Reading the node identity and the manifests. */
+    WAL_NODE_LOADING,     /* Loading a snapshot. */
+    WAL_NODE_REPLAYING,   /* Replaying the WAL after the snapshot. */
+    WAL_NODE_READY,
+    WAL_NODE_FAILED,
+    WAL_NODE_CLOSED
 };
 
 /* The state of the disk of a data directory. The values are part of the peer protocol. */
 enum disk_fault { DISK_FAULT_NONE, DISK_FAULT_FULL, DISK_FAULT_STALLED };
 
-/* replica_status is a copy of the replica's statistics for INFO, health checks and metrics. */
-struct replica_status {
-    enum replica_phase phase;
+/* wal_node_status is a copy of the node's statistics for INFO, health checks and metrics. */
+struct wal_node_status {
+    enum wal_node_phase phase;
     uint32_t percent; /* Combined progress of loading and replaying. */
     uint64_t done_bytes, all_bytes, replayed_entries;
     uint64_t recovery_ms; /* Duration of the last recovery. */
@@ -117,98 +117,99 @@ struct replica_status {
     uint64_t snapshot_interval_bytes, snapshot_waits;
     uint64_t entries_since_snapshot; /* Number of entries applied since the last snapshot. */
 };
-struct replica_group_status {
+struct wal_node_group_status {
     uint64_t term, commit, applied, last;
 };
 
-struct replica;
-/* replica_open() locks the data directory and reads the node's identity. The store must be empty,
+struct wal_node;
+/* wal_node_open() locks the data directory and reads the node's identity. The store must be empty,
  * and from now on writes to it go through the WAL. The function returns LOOM_E_BUSY if another
  * process holds the directory. The error message then contains the pid of that process. */
-int replica_open(const struct replica_settings *settings, struct store *store, struct replica **ret,
-                 struct error *error);
-/* replica_open_in_memory() creates only the groups, for cache mode. The replica has no directory
+int wal_node_open(const struct wal_node_settings *settings, struct store *store,
+                  struct wal_node **ret, struct error *error);
+/* wal_node_open_in_memory() creates only the groups, for cache mode. The node has no directory
  * and no WAL, and the store stays unlogged. The node's id is a hash of its name, and its UUID is
  * random. The function returns 0 or LOOM_E_NOMEM. */
-int replica_open_in_memory(const struct replica_settings *settings, struct store *store,
-                           struct replica **ret, struct error *error);
-/* replica_recover() loads the snapshot, replays the WAL, opens the WAL for writing and starts the
+int wal_node_open_in_memory(const struct wal_node_settings *settings, struct store *store,
+                            struct wal_node **ret, struct error *error);
+/* wal_node_recover() loads the snapshot, replays the WAL, opens the WAL for writing and starts the
  * groups. It can take long, so run it on its own thread. Meanwhile other threads may call only
- * replica_status() and replica_cancel(). */
-int replica_recover(struct replica *replica, struct error *error);
-/* replica_cancel() makes a recovery in progress return LOOM_E_CANCELLED soon. Any thread may call
+ * wal_node_status() and wal_node_cancel(). */
+int wal_node_recover(struct wal_node *wal_node, struct error *error);
+/* wal_node_cancel() makes a recovery in progress return LOOM_E_CANCELLED soon. Any thread may call
  * it. */
-void replica_cancel(struct replica *replica);
-void replica_status(const struct replica *replica, struct replica_status *ret);
-/* replica_watch_disk() must be called several times per second, always by the same thread. It marks
- * the disk as stalled, and returns true, while an operation of the WAL has been running for
- * timeout_ms. replica_probe_disk() gives an idle WAL such an operation. Neither function waits for
+void wal_node_cancel(struct wal_node *wal_node);
+void wal_node_status(const struct wal_node *wal_node, struct wal_node_status *ret);
+/* wal_node_watch_disk() must be called several times per second, always by the same thread. It
+ * marks the disk as stalled, and returns true, while an operation of the WAL has been running for
+ * timeout_ms. wal_node_probe_disk() gives an idle WAL such an operation. Neither function waits for
  * the disk. */
-bool replica_watch_disk(struct replica *replica, uint64_t now_ms, uint32_t timeout_ms);
-void replica_probe_disk(struct replica *replica);
-/* replica_disk_fault() returns the state of this node's disk. Any thread may call it. */
-enum disk_fault replica_disk_fault(const struct replica *replica);
-/* replica_sync_soon() requests an fsync of the current contents of the WAL, regardless of the sync
- * policy. It returns a non-zero position to pass to replica_is_synced(). Any thread may call it. */
-uint64_t replica_sync_soon(struct replica *replica);
-bool replica_is_synced(const struct replica *replica, uint64_t position);
-void replica_group_status(const struct replica *replica, uint32_t group,
-                          struct replica_group_status *ret);
-/* replica_log_stats() returns the WAL's statistics, or NULL before REPLICA_READY. */
-const struct wal_stats *replica_log_stats(const struct replica *replica);
-bool replica_ready(const struct replica *replica);
-/* replica_newest_timestamp_ms() returns the newest timestamp among the recovered entries. The
+bool wal_node_watch_disk(struct wal_node *wal_node, uint64_t now_ms, uint32_t timeout_ms);
+void wal_node_probe_disk(struct wal_node *wal_node);
+/* wal_node_disk_fault() returns the state of this node's disk. Any thread may call it. */
+enum disk_fault wal_node_disk_fault(const struct wal_node *wal_node);
+/* wal_node_sync_soon() requests an fsync of the current contents of the WAL, regardless of the sync
+ * policy. It returns a non-zero position to pass to wal_node_is_synced(). Any thread may call
+ * it. */
+uint64_t wal_node_sync_soon(struct wal_node *wal_node);
+bool wal_node_is_synced(const struct wal_node *wal_node, uint64_t position);
+void wal_node_group_status(const struct wal_node *wal_node, uint32_t group,
+                           struct wal_node_group_status *ret);
+/* wal_node_log_stats() returns the WAL's statistics, or NULL before WAL_NODE_READY. */
+const struct wal_stats *wal_node_log_stats(const struct wal_node *wal_node);
+bool wal_node_ready(const struct wal_node *wal_node);
+/* wal_node_newest_timestamp_ms() returns the newest timestamp among the recovered entries. The
  * node's clock must not start before that time. */
-uint64_t replica_newest_timestamp_ms(const struct replica *replica);
-/* replica_set_sync() and replica_set_snapshot_entries() change settings at run time. */
-void replica_set_sync(struct replica *replica, enum wal_sync sync, uint32_t interval_ms);
-void replica_set_snapshot_entries(struct replica *replica, uint64_t entries);
+uint64_t wal_node_newest_timestamp_ms(const struct wal_node *wal_node);
+/* wal_node_set_sync() and wal_node_set_snapshot_entries() change settings at run time. */
+void wal_node_set_sync(struct wal_node *wal_node, enum wal_sync sync, uint32_t interval_ms);
+void wal_node_set_snapshot_entries(struct wal_node *wal_node, uint64_t entries);
 
-/* replica_snapshot_start() starts a snapshot in the background. It returns LOOM_E_BUSY if a
+/* wal_node_snapshot_start() starts a snapshot in the background. It returns LOOM_E_BUSY if a
  * snapshot is already running.
  *
- * replica_snapshot_wait() waits for the running snapshot and returns its result. It returns
+ * wal_node_snapshot_wait() waits for the running snapshot and returns its result. It returns
  * LOOM_E_TIMEOUT if the snapshot has not finished within timeout_ms. With a timeout of 0 it does
  * not block. */
-int replica_snapshot_start(struct replica *replica, struct error *error);
-int replica_snapshot_wait(struct replica *replica, uint64_t timeout_ms, struct error *error);
+int wal_node_snapshot_start(struct wal_node *wal_node, struct error *error);
+int wal_node_snapshot_wait(struct wal_node *wal_node, uint64_t timeout_ms, struct error *error);
 
-/* replica_snapshot_start_current() is like replica_snapshot_start(), but the snapshot thread of a
+/* wal_node_snapshot_start_current() is like wal_node_snapshot_start(), but the snapshot thread of a
  * cluster member first waits for the writes that any node has acknowledged. If that times out, the
  * snapshot is still taken, and is reported as stale. Do not use it with inline_snapshots. */
-int replica_snapshot_start_current(struct replica *replica, struct error *error);
+int wal_node_snapshot_start_current(struct wal_node *wal_node, struct error *error);
 #define SNAPSHOT_STALE                                                                             \
     "the snapshot was written but may lack acknowledged writes: this node could not catch up "     \
     "with the cluster. Check `loomctl cluster status`, and run SAVE again"
 
-/* replica_snapshot_step() takes a requested snapshot synchronously, for use with inline_snapshots.
+/* wal_node_snapshot_step() takes a requested snapshot synchronously, for use with inline_snapshots.
  * It returns false if no snapshot is requested, if the snapshot must wait, or if it failed. */
-bool replica_snapshot_step(struct replica *replica);
+bool wal_node_snapshot_step(struct wal_node *wal_node);
 
-/* replica_snapshot_pin() protects a snapshot's files from deletion for lease_ms (pins.h). A
+/* wal_node_snapshot_pin() protects a snapshot's files from deletion for lease_ms (pins.h). A
  * sequence of 0 pins the newest snapshot taken since startup. Another sequence renews the owner's
  * existing pin. owner must not be 0, and each owner has one pin. The function does no disk I/O, and
  * any thread may call it.
  * Errors: LOOM_E_INVALID if the snapshot does not exist or its lease has expired, and LOOM_E_LIMIT
  * if there are too many owners.
  *
- * replica_snapshot_unpin() releases the owner's pin, so that the next snapshot may replace the
+ * wal_node_snapshot_unpin() releases the owner's pin, so that the next snapshot may replace the
  * files. */
-int replica_snapshot_pin(struct replica *replica, uint64_t owner, uint64_t sequence,
-                         uint64_t lease_ms, uint64_t *ret_sequence, struct error *error);
-void replica_snapshot_unpin(struct replica *replica, uint64_t owner);
+int wal_node_snapshot_pin(struct wal_node *wal_node, uint64_t owner, uint64_t sequence,
+                          uint64_t lease_ms, uint64_t *ret_sequence, struct error *error);
+void wal_node_snapshot_unpin(struct wal_node *wal_node, uint64_t owner);
 
-/* replica_flush() waits until all entries proposed so far are durable. Do not call it on the thread
- * of a submit queue. */
-int replica_flush(struct replica *replica, uint64_t timeout_ms, struct error *error);
-/* replica_stop() refuses all further proposals and snapshots. The submit queues must have
+/* wal_node_flush() waits until all entries proposed so far are durable. Do not call it on the
+ * thread of a submit queue. */
+int wal_node_flush(struct wal_node *wal_node, uint64_t timeout_ms, struct error *error);
+/* wal_node_stop() refuses all further proposals and snapshots. The submit queues must have
  * drained. */
-void replica_stop(struct replica *replica);
-/* replica_halt() flushes and closes the WAL, after which no thread is woken any more. The threads
+void wal_node_stop(struct wal_node *wal_node);
+/* wal_node_halt() flushes and closes the WAL, after which no thread is woken any more. The threads
  * of all submit queues must have ended. Afterwards call submit_queue_close() and then
- * replica_close(). */
-void replica_halt(struct replica *replica);
-/* replica_close() flushes and closes the WAL, unlocks the data directory and frees the replica. */
-void replica_close(struct replica *replica);
+ * wal_node_close(). */
+void wal_node_halt(struct wal_node *wal_node);
+/* wal_node_close() flushes and closes the WAL, unlocks the data directory and frees the node. */
+void wal_node_close(struct wal_node *wal_node);
 
 #endif

@@ -1,4 +1,4 @@
-/* This header provides a persistent node without sockets: a store, a replica, one submit queue and one session, on an
+/* This header provides a persistent node without sockets: a store, a WAL node, one submit queue and one session, on an
  * in-memory disk.
  *
  *     struct node node;
@@ -6,10 +6,10 @@
  *     node_say(&node, "SET k v");      It returns the reply after the write is in the WAL.
  *     node_stop(&node);
  */
-#ifndef TESTS_UNIT_PLUGINS_INTERNAL_WAL_REPLICA_KIT_H
-#define TESTS_UNIT_PLUGINS_INTERNAL_WAL_REPLICA_KIT_H
+#ifndef TESTS_UNIT_PLUGINS_INTERNAL_WAL_WAL_NODE_KIT_H
+#define TESTS_UNIT_PLUGINS_INTERNAL_WAL_WAL_NODE_KIT_H
 
-#include "plugins/internal/wal/replica.h"
+#include "plugins/internal/wal/wal_node.h"
 #include "plugins/internal/wal/write/submit_queue.h"
 #include "tests/kit/disk_sim.h"
 
@@ -18,7 +18,7 @@
 
 struct node {
     struct store *store;
-    struct replica *replica;
+    struct wal_node *wal_node;
     struct executor executor;
     struct session session;
     struct submit_queue *queue;
