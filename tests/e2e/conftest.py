@@ -25,9 +25,15 @@ def scene(request):
 
 
 @pytest.fixture
-def start(request, scene):
-    """Starts the kind of node that kinds.on() has chosen."""
-    return functools.partial(request.param, scene)
+def start(mode, scene):
+    """Starts the mode that modes.on() has chosen, and returns the node for a single client."""
+    return functools.partial(mode.start, scene)
+
+
+@pytest.fixture
+def start_all(mode, scene):
+    """Starts the mode that modes.on() has chosen, and returns all of its nodes."""
+    return functools.partial(mode.start_all, scene)
 
 
 @pytest.fixture

@@ -4,9 +4,8 @@ import time
 
 import pytest
 
-from kit.cluster import Cluster, status
+from kit.cluster import LOW_OVERHEAD, Cluster, status
 from kit.durable import ask_all
-from kit.kinds import SHARDED
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -106,7 +105,7 @@ def check_blocking_pop(wire, other):
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_transactions_with_16_groups(scene):
-    cluster = Cluster(scene, 3, cluster__groups=16, **UNSHARDED_5, **SHARDED).start_all().calm(90)
+    cluster = Cluster(scene, 3, cluster__groups=16, **UNSHARDED_5, **LOW_OVERHEAD).start_all().calm(90)
     for node in cluster.nodes:
         with in_db(node, 5) as wire:
             check_unsharded(wire)
@@ -130,8 +129,8 @@ def test_transactions_with_16_groups(scene):
 @pytest.mark.timeout(240)
 def test_a_job_is_pushed_only_after_it_was_stored(scene):
     """The groups of the keys "b" and "a" differ. A failure in the first keeps the push from running."""
-    cluster = Cluster(scene, 1, cluster__expect=1, cluster__replicas=1, cluster__groups=4,
-                      cluster__exec_by_group="true", storage__max_memory="2MiB", eviction__policy="none", **SHARDED)
+    cluster = Cluster(scene, 1, cluster__expect=1, cluster__replicas=1, cluster__groups=4, **LOW_OVERHEAD,
+                      cluster__exec_by_group="true", storage__max_memory="2MiB", eviction__policy="none")
     with cluster.start_all().nodes[0].wire(limit_s=60) as wire:
         too_large = ("SETRANGE", "b", 4 << 20, "x")
         assert wire.ask("HELLO", 3)[b"proto"] == 3
@@ -167,7 +166,7 @@ def refuses_to_start(cluster, i, **options):
 @pytest.mark.elections("2s")
 @pytest.mark.timeout(240)
 def test_the_setting_changes_only_for_an_empty_database(scene):
-    cluster = Cluster(scene, 3, cluster__groups=4, **SHARDED).start_all().calm(90)
+    cluster = Cluster(scene, 3, cluster__groups=4, **LOW_OVERHEAD).start_all().calm(90)
     restart(cluster, 0, **UNSHARDED_5)
     for node in cluster.nodes:
         node.wait_log("database sharding mismatch")
@@ -206,7 +205,7 @@ def test_the_setting_changes_only_for_an_empty_database(scene):
 @pytest.mark.elections("2s")
 @pytest.mark.timeout(240)
 def test_one_group_keeps_its_keys_when_the_setting_changes(scene):
-    cluster = Cluster(scene, 3, cluster__scrub_interval="1s", **SHARDED).start_all().calm(90)
+    cluster = Cluster(scene, 3, cluster__scrub_interval="1s", **LOW_OVERHEAD).start_all().calm(90)
     for i in range(3):
         with in_db(cluster.nodes[i], 5) as wire:
             assert wire.ask("EVAL", UNDECLARED, 0) == 20
@@ -220,7 +219,7 @@ def test_one_group_keeps_its_keys_when_the_setting_changes(scene):
 @pytest.mark.elections("2s")
 @pytest.mark.timeout(240)
 def test_a_split_keeps_transactions_and_unsharded_databases(scene):
-    cluster = Cluster(scene, 3, cluster__exec_by_group="true", **UNSHARDED_5, **SHARDED).start_all().calm(90)
+    cluster = Cluster(scene, 3, cluster__exec_by_group="true", **UNSHARDED_5, **LOW_OVERHEAD).start_all().calm(90)
     wire, worker, unsharded = in_db(cluster.nodes[0], 0), in_db(cluster.nodes[1], 0), in_db(cluster.nodes[2], 5)
     one_round = [("MULTI",), *[("INCR", key) for key in KEYS], ("RPUSH", "log", 1), ("EXEC",)]
     n_rounds = 0

@@ -8,19 +8,20 @@ import pytest
 from kit.cache_cluster import balanced, pipeline
 from kit.cluster import Cluster, lead, status
 from kit.loomctl import ctl, rows, run, tool
+from kit.modes import on, replicated, replicated_in_groups
 from kit.plugins import fixture
-from kit.settings import POLICY, Files, ask, await_value, cached, doctor, policy, setting, settle, sharded, values
+from kit.settings import (CLUSTERS, POLICY, Files, ask, await_value, doctor, lockable_cache, policy, setting, settle,
+                          values)
 from kit.source_table import Table
 from kit.until import until
 from kit.wire import Refused
 
 pytestmark = pytest.mark.needs_wal
-MODES = pytest.mark.parametrize("make", [Cluster, sharded, cached], ids=["replicated", "sharded", "cache"])
 
 
-@MODES
-def test_config_set_at_any_node_changes_every_node(scene, make):
-    cluster = make(scene).start_all()
+@on(*CLUSTERS)
+def test_config_set_at_any_node_changes_every_node(scene, mode):
+    cluster = mode.cluster(scene).start_all()
     for node, name in zip(cluster.nodes, ("lru", "sieve", "volatile-fifo")):
         assert ask(node, "CONFIG", "SET", POLICY, name) == "OK"
         assert values(cluster, POLICY) == {name}
@@ -49,15 +50,15 @@ def test_no_key_is_evicted_after_a_follower_has_turned_eviction_off(scene):
 
 @pytest.mark.slow
 @pytest.mark.elections("1s")
-@MODES
-def test_a_change_needs_every_member_unless_it_is_forced(scene, make):
-    cluster = make(scene, cluster__wait="1s")
+@on(*CLUSTERS)
+def test_a_change_needs_every_member_unless_it_is_forced(scene, mode):
+    cluster = mode.cluster(scene, cluster__wait="1s")
     files = Files(cluster, *[policy("lru")] * 3).start_all()
     first = cluster.nodes[0]
-    if make is cached:
+    if not mode.has_wal:
         balanced(cluster)
     promise = tool("config", "set", POLICY, "fifo", port=first.port)
-    assert ("until all of them have stopped" in promise) == (make is cached), promise
+    assert ("until all of them have stopped" in promise) == (not mode.has_wal), promise
     cluster.stop(2)
     until(lambda: ask(first, "CONFIG", "SET", POLICY, "fifo") == "OK", "a value that all members have", 30)
     for words in ("SET", POLICY, "sieve"), ("RESET",):
@@ -71,13 +72,13 @@ def test_a_change_needs_every_member_unless_it_is_forced(scene, make):
     await_value(cluster.ready(), POLICY, "sieve")
     for i in range(3):
         files.restart(i)
-        if make is cached:
+        if not mode.has_wal:
             balanced(cluster)
         assert values(cluster, POLICY) == {"sieve"}
     for i in range(3):
         cluster.kill(i)
     files.start_all()
-    assert values(cluster, POLICY) == {"lru" if make is cached else "sieve"}
+    assert values(cluster, POLICY) == {"lru" if not mode.has_wal else "sieve"}
 
 
 @pytest.mark.slow
@@ -100,9 +101,9 @@ def test_write_through_is_not_acknowledged_while_a_group_is_cut_off(scene):
 
 
 @pytest.mark.slow
-@MODES
-def test_one_of_two_changes_that_exclude_each_other_fails(scene, make):
-    cluster = make(scene, **Table(scene, a="row").section(write="none")).start_all()
+@on(*CLUSTERS)
+def test_one_of_two_changes_that_exclude_each_other_fails(scene, mode):
+    cluster = mode.cluster(scene, **Table(scene, a="row").section(write="none")).start_all()
     wires = [node.wire(limit_s=40) for node in cluster.nodes[:2]]
     for _ in range(3):
         wires[0].send(b"CONFIG SET source.t.ttl 1min\r\n")
@@ -115,14 +116,14 @@ def test_one_of_two_changes_that_exclude_each_other_fails(scene, make):
 @pytest.mark.slow
 @pytest.mark.elections("1s")
 @pytest.mark.parametrize("how", ["reload", "restart"])
-@pytest.mark.parametrize("make", [Cluster, cached], ids=["replicated", "cache"])
-def test_an_edit_takes_effect_when_all_members_have_it(scene, make, how):
-    cluster = make(scene)
+@on(replicated, lockable_cache)
+def test_an_edit_takes_effect_when_all_members_have_it(scene, mode, how):
+    cluster = mode.cluster(scene)
     files = Files(cluster, *[policy("lru")] * 3).start_all()
     edited = policy("sieve") + "[database.1]\nmax_memory = 2MiB\npolicy = fifo\n"
 
     def edit(i, text):
-        if make is cached:
+        if not mode.has_wal:
             balanced(cluster)
         getattr(files, how)(i, text)
     assert ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "clock") == "OK"
@@ -183,13 +184,13 @@ def test_an_edit_that_contradicts_an_override_waits_for_its_reset(scene):
     await_value(cluster, POLICY, "sieve")
 
 
-@MODES
-def test_a_reset_returns_to_the_files(scene, make):
-    cluster = make(scene)
+@on(*CLUSTERS)
+def test_a_reset_returns_to_the_files(scene, mode):
+    cluster = mode.cluster(scene)
     Files(cluster, *[policy("lru")] * 3).start_all()
     first = cluster.nodes[0]
     assert ask(first, "CONFIG", "SET", POLICY, "sieve", "notify-keyspace-events", "KEA", "maxclients", 99) == "OK"
-    assert ask(first, "CONFIG", "SET", "cluster.exec_by_group", "no" if make is cached else "yes") == "OK"
+    assert ask(first, "CONFIG", "SET", "cluster.exec_by_group", "no" if not mode.has_wal else "yes") == "OK"
     for names in (POLICY, "maxclients"), ("maxclients", POLICY):
         assert "Use two commands" in ask(first, "CONFIG", "RESET", *names)
     assert "unknown setting" in ask(first, "CONFIG", "RESET", "absent")
@@ -199,7 +200,7 @@ def test_a_reset_returns_to_the_files(scene, make):
     assert "server.keyspace_events" in tool("config", "reset", "--dry-run", port=first.port)
     tool("config", "reset", "--yes", port=first.port)
     assert values(cluster, "notify-keyspace-events") == {""} and "overridden" not in doctor(first)
-    assert values(cluster, "cluster.exec_by_group") == {"true" if make is cached else "false"}
+    assert values(cluster, "cluster.exec_by_group") == {"true" if not mode.has_wal else "false"}
     assert "99" in values(cluster, "maxclients")
     tool("config", "reset", "maxclients", "--yes", port=first.port)
     assert len(values(cluster, "maxclients")) == 1 and setting(first, "server.max_clients")["origin"] != "CONFIG SET"
@@ -237,26 +238,26 @@ def test_two_names_for_one_policy_do_not_differ(scene):
     until(lambda: setting(cluster.nodes[0], POLICY)["pending"] == "", "the edit to end")
 
 
-@pytest.mark.parametrize("make", [Cluster, cached], ids=["replicated", "cache"])
-def test_a_rewrite_omits_the_cluster_wide_settings(scene, make):
-    cluster = make(scene)
+@on(replicated, lockable_cache)
+def test_a_rewrite_omits_the_cluster_wide_settings(scene, mode):
+    cluster = mode.cluster(scene)
     files = Files(cluster, *[policy("lru")] * 3).start_all()
     assert ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "sieve", "maxclients", 99) == "OK"
     reply = ask(cluster.nodes[0], "CONFIG", "REWRITE")
-    assert "written without the cluster-wide setting eviction.policy" in reply if make is cached else reply == "OK"
+    assert "written without the cluster-wide setting eviction.policy" in reply if not mode.has_wal else reply == "OK"
     assert "policy = lru" in files.path(0).read_text() and "max_clients = 99" in files.path(0).read_text()
 
 
 def test_cache_mode_refuses_the_policy_none_for_a_database(scene):
-    cluster = cached(scene, **{"database_DOT_1__max_memory": "8MiB"}).start_all()
+    cluster = lockable_cache.cluster(scene, **{"database_DOT_1__max_memory": "8MiB"}).start_all()
     replies = pipeline(cluster.nodes[0], [("SELECT", 1), ("CONFIG", "SET", "maxmemory-policy", "noeviction")])
     assert "[database.1] policy = none, because any key may be lost" in replies[1]
 
 
-@MODES
-def test_members_with_different_files_form_a_cluster_with_one_value(scene, make):
-    cluster = make(scene)
-    replicas = "" if make is cached else "[cluster]\nreplicas = 1\n"
+@on(*CLUSTERS)
+def test_members_with_different_files_form_a_cluster_with_one_value(scene, mode):
+    cluster = mode.cluster(scene)
+    replicas = "" if not mode.has_wal else "[cluster]\nreplicas = 1\n"
     Files(cluster, policy("lru") + replicas, policy("sieve"), policy("fifo")).start_all()
     settle(cluster)
     assert len(values(cluster, POLICY)) == 1 and values(cluster, "cluster.replicas") == {"1"}
@@ -266,7 +267,7 @@ def test_members_with_different_files_form_a_cluster_with_one_value(scene, make)
 @pytest.mark.slow
 @pytest.mark.elections("1s")
 def test_the_files_change_the_number_of_replicas(scene):
-    cluster = sharded(scene)
+    cluster = replicated_in_groups.cluster(scene)
     files = Files(cluster, *["[cluster]\nreplicas = 1\n"] * 3).start_all()
     assert ask(cluster.nodes[0], "SET", "key", "value") == "OK"
     for i in range(3):
@@ -278,7 +279,7 @@ def test_the_files_change_the_number_of_replicas(scene):
 
 
 def test_only_an_edit_that_starts_replication_does_not_wait_for_the_last_member(scene):
-    cluster = sharded(scene)
+    cluster = replicated_in_groups.cluster(scene)
     files = Files(cluster, *["[cluster]\nreplicas = 1\n" + policy("none")] * 3).start_all()
     for i in (1, 2):
         files.reload(i, policy("lru"))
@@ -304,7 +305,7 @@ def test_a_cluster_of_one_node_grows_to_three_replicas(scene):
 
 
 def test_a_withdrawn_edit_does_not_help_to_start_replication(scene):
-    cluster = sharded(scene)
+    cluster = replicated_in_groups.cluster(scene)
     files = Files(cluster, *["[cluster]\nreplicas = 1\n"] * 3).start_all()
     files.reload(1, "[cluster]\nreplicas = 3\n")
     until(lambda: "edit waits" in doctor(cluster.nodes[1]), "the edit")
@@ -334,7 +335,7 @@ def test_a_recovery_without_the_file_members_keeps_the_overrides(scene):
 
 @pytest.mark.slow
 def test_a_cache_node_that_cannot_apply_the_settings_gets_no_groups(scene):
-    cluster = cached(scene).start_all()
+    cluster = lockable_cache.cluster(scene).start_all()
     first = cluster.nodes[0]
     balanced(cluster)
     assert ask(first, "CONFIG", "SET", "database.15.max_memory", "2MiB", "database.15.policy", "lru") == "OK"
@@ -364,7 +365,7 @@ def test_a_change_that_one_member_cannot_apply_changes_nothing(scene):
 @pytest.mark.parametrize("name, substitute", [("scales", "lru"), ("volatile-scales", "volatile-lru")])
 def test_a_member_that_lacks_the_policy_protects_the_same_keys(scene, name, substitute):
     plugin = {"plugins__load": fixture("v1.0_scales")}
-    cluster = sharded(scene)
+    cluster = replicated_in_groups.cluster(scene)
     for i in range(3):
         cluster.start(i, **plugin)
     first = cluster.ready().nodes[0]

@@ -3,9 +3,8 @@ import json
 
 import pytest
 
-from kit.cluster import Cluster
+from kit.cluster import LOW_OVERHEAD, Cluster
 from kit.durable import ask_all
-from kit.kinds import SHARDED
 from kit.redis_cli import cli
 from kit.tier import on_disk, value
 from kit.until import until
@@ -33,7 +32,7 @@ def holders(cluster, group):
 @pytest.mark.elections("2s")
 @pytest.mark.timeout(180)
 def test_memory_limit_and_readiness(scene):
-    cluster = Cluster(scene, 5, cluster__expect=5, cluster__groups=16, storage__max_memory=2 * MIB, **SHARDED)
+    cluster = Cluster(scene, 5, cluster__expect=5, cluster__groups=16, storage__max_memory=2 * MIB, **LOW_OVERHEAD)
     cluster.start_all().calm(90)
     with cluster.nodes[0].wire(limit_s=30) as wire:
         write(wire, "old", 6000, 1000)
@@ -62,7 +61,7 @@ def test_memory_limit_and_readiness(scene):
 
 @pytest.mark.timeout(180)
 def test_bigkeys_at_any_node(scene):
-    cluster = Cluster(scene, 3, cluster__groups=2, cluster__replicas=1, **SHARDED).start_all().calm(90)
+    cluster = Cluster(scene, 3, cluster__groups=2, cluster__replicas=1, **LOW_OVERHEAD).start_all().calm(90)
     assert any(i not in holders(cluster, 0) + holders(cluster, 1) for i in range(3))
     with cluster.nodes[0].wire(limit_s=30) as wire:
         write(wire, "key", 100, 10)
@@ -76,7 +75,7 @@ def test_bigkeys_at_any_node(scene):
 @pytest.mark.timeout(180)
 def test_the_smallest_backend_counts(scene):
     """One node's backend is smaller than the others. It leads nothing, so the other nodes must evict for it."""
-    cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=4, **SHARDED)
+    cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=4, **LOW_OVERHEAD)
     for i in range(4):
         cluster.start(i, **on_disk(scene.directory / f"values-{i}", storage__max_stored="64MiB" if i else "8MiB"))
     small = cluster.ready().calm(90).nodes[0]
@@ -95,7 +94,7 @@ def test_the_smallest_backend_counts(scene):
 @pytest.mark.timeout(180)
 def test_cold_keys_make_way_for_a_smaller_backend(scene):
     """The small node returns after the writes. The leader must evict more keys than it has in memory."""
-    cluster = Cluster(scene, 3, cluster__groups=1, **SHARDED)
+    cluster = Cluster(scene, 3, cluster__groups=1, **LOW_OVERHEAD)
     options = [on_disk(scene.directory / f"values-{i}", storage__max_stored="64MiB" if i else "8MiB") for i in range(3)]
     for i in range(3):
         cluster.start(i, **options[i])

@@ -8,7 +8,7 @@ import pytest
 from kit.cluster import Cluster
 from kit.durable import ask_all, save
 from kit.loomctl import declined, run, tool
-from kit.unreplicated import LIBRARY, holder, sharded
+from kit.unreplicated import LIBRARY, holder, running_sharded
 from kit.until import until
 from kit.wire import Refused
 
@@ -57,7 +57,7 @@ def restart(cluster, i):
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_an_emptied_node_and_the_return_of_its_disk(scene):
-    cluster = sharded(scene)
+    cluster = running_sharded(scene)
     fill(cluster.nodes[0])
     wait_for_deleted_replicas(cluster)
     kept = holder(cluster, 0)
@@ -101,7 +101,7 @@ def test_an_emptied_node_and_the_return_of_its_disk(scene):
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_the_group_with_the_acl_users_is_lost(scene):
-    cluster = sharded(scene)
+    cluster = running_sharded(scene)
     wait_for_deleted_replicas(cluster)
     assert cluster.nodes[0].wire().ask("ACL", "SETUSER", "app", "on") == "OK"
     lost = holder(cluster, 0)
@@ -117,7 +117,7 @@ def test_the_group_with_the_acl_users_is_lost(scene):
 @pytest.mark.timeout(300)
 def test_every_node_in_turn(scene):
     """The oldest member and group 0 can be lost too, and a group can be lost again after its restart."""
-    cluster = sharded(scene)
+    cluster = running_sharded(scene)
     for lost in (0, 1, 2, 0):
         write(cluster.nodes[0], "old")
         wait_for_deleted_replicas(cluster)
@@ -143,7 +143,7 @@ def test_a_surviving_replica_is_not_discarded(scene):
 @pytest.mark.long
 @pytest.mark.timeout(300)
 def test_after_a_split(scene):
-    cluster = sharded(scene, cluster__groups=2)
+    cluster = running_sharded(scene, cluster__groups=2)
 
     def has_split():
         with cluster.nodes[0].wire(limit_s=60) as wire:
@@ -166,7 +166,7 @@ def test_after_a_split(scene):
 @pytest.mark.long
 @pytest.mark.timeout(300)
 def test_the_group_with_the_acl_users(scene):
-    cluster = sharded(scene, users__default="on nopass ~* &* +@all")
+    cluster = running_sharded(scene, users__default="on nopass ~* &* +@all")
     with cluster.nodes[0].wire(limit_s=60) as wire:
         assert wire.ask("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all") == "OK"
     wait_for_deleted_replicas(cluster)

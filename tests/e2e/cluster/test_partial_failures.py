@@ -11,6 +11,7 @@ from kit.cache_cluster import balanced, cache_cluster, pipeline
 from kit.cluster import Cluster, lead
 from kit.doctor import finding, findings
 from kit.loomctl import ctl
+from kit.modes import cache_mode, on, replicated, sharded_on_four
 from kit.network import Network
 from kit.row_service import RowService
 from kit.until import until
@@ -238,14 +239,10 @@ def test_cache_node_without_its_database_withdraws(scene, is_timed):
 
 # ---- circuit breakers ----
 
-MODES = {"replicated": Cluster, "cache": cache_cluster,
-         "sharded": lambda scene: Cluster(scene, 4, cluster__groups=8, cluster__expect=4)}
-
-
-@pytest.mark.parametrize("mode", ["replicated", "cache"])
+@on(replicated, cache_mode)
 def test_breaker_of_an_idle_peer(scene, mode):
     """The connection to a paused peer stays open, as at the beginning of a partition."""
-    cluster = MODES[mode](scene).start_all()
+    cluster = mode.cluster(scene).start_all()
 
     def await_breaker(state, name):
         until(lambda: cluster.nodes[0].metrics().get('loomcache_circuit_breaker_state{peer="node-3"}') == state
@@ -287,12 +284,12 @@ def errors_until(is_over, node, workload):
     return errors
 
 
-@pytest.mark.parametrize("mode", MODES)
+@on(replicated, cache_mode, sharded_on_four)
 def test_a_graceful_restart_causes_no_error_elsewhere(scene, mode):
-    cluster = MODES[mode](scene).start_all()
+    cluster = mode.cluster(scene).start_all()
     until(lambda: ask(cluster.nodes[0], "ACL", "SETUSER", "ada", "on") == "OK", "the first user")
     for i in range(3):
-        settle = balanced if mode == "cache" else Cluster.calm
+        settle = Cluster.calm if mode.has_wal else balanced
         settle(cluster)
         is_over = threading.Event()
         with cluster.nodes[i].wire() as idle, concurrent.futures.ThreadPoolExecutor(len(WORKLOADS)) as pool:

@@ -11,14 +11,14 @@ import subprocess
 import pytest
 
 from kit import where
+from kit.cache_cluster import CACHE_MODE
 from kit.cluster import Clients, Cluster, status
 from kit.loomctl import tool
 from kit.durable import save
 from kit.until import until
 from kit.wire import Closed, command
 
-CACHE = {"cluster__mode": "cache", "server__persistence_enabled": None, "persistence__dir": None,
-         "persistence__segment_size": None, "cluster__enabled": None, "cluster__auto_rejoin": None}
+CACHE = {**CACHE_MODE, "cluster__auto_rejoin": None}
 KEYS = [f"kept:{i}" for i in range(200)]
 
 

@@ -5,9 +5,10 @@ import threading
 
 import pytest
 
-from kit import kinds, where
+from kit import where
 from kit.cache_cluster import cache_cluster
 from kit.cluster import Cluster
+from kit.modes import at_the_leader, in_memory, on, with_a_wal
 from kit.pressure import MIB
 from kit.tier import info
 from kit.until import until
@@ -57,7 +58,7 @@ def test_a_transaction_of_reads_that_times_out_leaves_its_connection_unchanged(s
     assert wire.ask("CLIENT", "GETNAME") is None
 
 
-@kinds.on(kinds.in_memory, slow=[kinds.durable])
+@on(in_memory, slow=[with_a_wal])
 def test_the_index_of_a_rolled_back_script_evicts_nothing(start):
     wire = start(storage__max_memory="8MiB", server__transaction_max="16MiB",
                  server__command_timeout="5min").wire()  # Under ThreadSanitizer, the script needs over 30 s.
@@ -66,7 +67,7 @@ def test_the_index_of_a_rolled_back_script_evicts_nothing(start):
     assert wire.ask("DBSIZE") == 6000
 
 
-@kinds.on(kinds.in_memory, slow=[kinds.durable])
+@on(in_memory, slow=[with_a_wal])
 def test_a_rollback_frees_the_space_into_which_a_string_has_grown(start):
     wire = start(storage__max_memory="8MiB", server__transaction_max="4MiB").wire()
     fill(wire, 300, "v" * 20_000)
@@ -85,7 +86,7 @@ def test_a_rollback_shrinks_the_index_again(scene):
     assert info(wire, "used_memory_dataset") < before * 1.05
 
 
-@kinds.on(kinds.in_memory, slow=[kinds.durable])
+@on(in_memory, slow=[with_a_wal])
 def test_a_value_above_the_limit_is_restored(start):
     wire = start(eviction__policy="none").wire()
     assert wire.ask("RPUSH", "list", *["v" * 1000] * 3000) == 3000
@@ -104,7 +105,7 @@ def test_a_write_that_needs_more_than_the_volatile_keys_evicts_none(scene):
 
 
 @pytest.mark.slow
-@kinds.on(kinds.in_memory, kinds.durable)
+@on(in_memory, with_a_wal)
 def test_offloaded_values_survive_a_rollback(start, tmp_path):
     wire = start(storage__backend="file", storage_DOT_file__dir=tmp_path, storage__max_memory="8MiB",
                  storage__max_stored="256MiB", server__transaction_max="8MiB").wire()
@@ -115,7 +116,7 @@ def test_offloaded_values_survive_a_rollback(start, tmp_path):
     assert wire.ask("DBSIZE") == 300 and all(wire.ask("GET", f"k{i}") == b"v" * 100_000 for i in range(300))
 
 
-@kinds.on(kinds.in_memory, slow=[kinds.durable])
+@on(in_memory, slow=[with_a_wal])
 def test_a_full_tier_evicts_nothing_for_a_script_that_is_still_running(start, tmp_path):
     wire = start(storage__backend="lmdb", storage_DOT_lmdb__dir=tmp_path, storage__max_memory="8MiB",
                  storage__max_stored="16MiB", server__transaction_max="4MiB", server__threads=2,
@@ -160,7 +161,7 @@ def test_info_reports_on_its_position_in_a_transaction(scene):
     assert b"maxmemory:9000000" in transact(wire, ("CONFIG", "SET", "maxmemory", 9_000_000), ("INFO", "memory"))[1]
 
 
-@kinds.on(kinds.in_memory, kinds.durable)
+@on(in_memory, with_a_wal)
 def test_a_deferred_command_has_its_own_database(start):
     wire = start(storage__max_memory="16MiB", database_DOT_1__max_memory="4MiB").wire()
     queued = ("SELECT", 1), ("CONFIG", "SET", "maxmemory", "8mb"), ("SELECT", 2), ("SET", "k", 1)
@@ -177,7 +178,7 @@ def test_no_message_arrives_inside_the_reply_of_exec(scene):
         assert reply == [1, [b"unsubscribe", b"other", 1], "OK"] and wire.reply() == [b"message", b"news", b"x"]
 
 
-@kinds.on(kinds.in_memory, slow=[kinds.durable])
+@on(in_memory, slow=[with_a_wal])
 def test_copies_of_a_new_key_evict_nothing(start):
     node = start(storage__max_memory="16MiB", server__transaction_max="12MiB", server__threads=2)
     wire, other, done = node.wire(), node.wire(), threading.Event()
@@ -213,7 +214,7 @@ def leave_available(wire, n_bytes):
     assert wire.ask("CONFIG", "SET", "server.process_memory_max", limit_bytes) == "OK"
 
 
-@kinds.on(kinds.in_memory, slow=[kinds.durable])
+@on(in_memory, slow=[with_a_wal])
 def test_a_refused_hdel_removes_no_field(start):
     """The hash has a copy, so HDEL must copy nearly all of its pages."""
     wire = without_eviction(start, "256MiB").wire()
@@ -225,7 +226,7 @@ def test_a_refused_hdel_removes_no_field(start):
     assert wire.ask("DEL", "copy") == 1 and wire.ask("HDEL", "k", 0, 4) == 2
 
 
-@kinds.on(kinds.in_memory, kinds.durable, slow=[kinds.clustered])
+@on(in_memory, with_a_wal, slow=[at_the_leader])
 def test_a_pop_whose_reply_does_not_fit_keeps_its_elements(start):
     wire = start(server__output_buffer_max="2MiB").wire()
     for _ in range(6):
@@ -236,7 +237,7 @@ def test_a_pop_whose_reply_does_not_fit_keeps_its_elements(start):
 
 
 @pytest.mark.slow
-@kinds.on(kinds.durable)
+@on(with_a_wal)
 def test_a_pop_whose_reply_exceeds_the_free_memory_keeps_its_elements(start):
     wire = without_eviction(start, "128MiB").wire()
     for _ in range(120):

@@ -6,7 +6,7 @@ import pytest
 
 from kit.cluster import Cluster
 from kit.durable import ask_all
-from kit.kinds import clustered, durable, in_memory, on
+from kit.modes import at_the_leader, in_memory, on, with_a_wal
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -141,7 +141,7 @@ def everything(node, pusher):
 
 
 @pytest.mark.elections("2s")
-@on(in_memory, durable, slow=[clustered])
+@on(in_memory, with_a_wal, slow=[at_the_leader])
 def test_waits(scene, start):
     node = start(server__threads=2, **PATIENT)
     with node.wire() as pusher:

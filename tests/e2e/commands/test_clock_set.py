@@ -5,7 +5,7 @@ import pytest
 
 from kit.cluster import Cluster
 from kit.durable import Durable
-from kit.kinds import clustered, durable, in_memory, on
+from kit.modes import at_the_leader, in_memory, on, with_a_wal
 from kit.preload import Clock
 from kit.source_table import Table
 from kit.until import until
@@ -17,7 +17,7 @@ def has_1000_s(wire, key):
     return 800 < wire.ask("TTL", key) <= 1001
 
 
-@on(in_memory, durable, clustered)
+@on(in_memory, with_a_wal, at_the_leader)
 def test_unix_times_follow(scene, start):
     clock = Clock(scene, -HOUR_S)
     with start(env=clock.env).wire() as wire:
@@ -51,7 +51,7 @@ def test_unix_times_follow(scene, start):
 @pytest.mark.slow
 def test_a_command_that_waits_is_converted_once(scene):
     clock = Clock(scene, -HOUR_S)
-    wire = durable(scene, env=clock.env, **Table(scene, k="v").section(ttl="24h")).wire()
+    wire = with_a_wal.start(scene, env=clock.env, **Table(scene, k="v").section(ttl="24h")).wire()
     clock.set(-2 * HOUR_S)
     assert wire.ask("GETEX", "t:k", "EXAT", clock.now_s() + 1000) == b"v" and has_1000_s(wire, "t:k")
 

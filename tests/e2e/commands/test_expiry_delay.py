@@ -6,26 +6,18 @@ import time
 
 import pytest
 
-from kit.cache_cluster import cache_cluster
-from kit.cluster import Cluster
+from kit.modes import cache_mode, in_memory, on, replicated, replicated_in_groups, with_a_wal
 from kit.wire import command
 
 N_KEYS = 1_000_000
 N_SESSIONS = 64
 FILL = "for i = ARGV[1], ARGV[1] + 4999 do redis.call('SET', KEYS[1] .. i, 1, 'EX', 86400) end"
-MODES = {"memory": lambda scene: scene.node(),
-         "persistence": lambda scene: scene.node(server__persistence_enabled="true",
-                                                 persistence__dir=scene.directory / "data"),
-         "cluster": lambda scene: Cluster(scene).start_all().calm().nodes[1],
-         "sharded": lambda scene: Cluster(scene, cluster__groups=4).start_all().calm().nodes[1],
-         "cache": lambda scene: cache_cluster(scene).start_all().nodes[1]}
 
 
-@pytest.mark.long
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("mode", MODES)
+@on(long=(in_memory, with_a_wal.variant(persistence__segment_size=None), replicated, replicated_in_groups, cache_mode))
 def test_events_of_a_few_keys_among_many(scene, mode):
-    node = MODES[mode](scene)
+    node = mode.start(scene)
     wire, listener = node.wire(), node.wire()
     for first in range(0, N_KEYS, 5000):
         assert wire.ask("EVAL", FILL, 1, f"{{{first}}}", first) is None
@@ -35,5 +27,5 @@ def test_events_of_a_few_keys_among_many(scene, mode):
     wire.send(b"".join(command("SET", f"session{i}", 1, "PX", 100) for i in range(N_SESSIONS)))
     assert len({listener.reply()[2] for _ in range(N_SESSIONS)}) == N_SESSIONS
     took_s = time.monotonic() - began
-    print(f"{mode}: the last event arrived after {took_s:.1f} s")
+    print(f"{mode.name}: the last event arrived after {took_s:.1f} s")
     assert took_s < 30

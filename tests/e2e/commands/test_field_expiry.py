@@ -1,17 +1,10 @@
 """This suite tests that hash fields expire in the background, on every kind of node."""
 import pytest
 
-from kit import kinds
-from kit.cluster import Cluster
 from kit.durable import Durable
+from kit.modes import in_memory, on, replicated, with_a_wal, with_a_wal_in_groups
 from kit.until import until
 from kit.wire import command
-
-
-def follower(scene, **options):
-    cluster = Cluster(scene, **options).start_all().calm()
-    leader = cluster.status(0)["leaders"][0]
-    return next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) != leader)
 
 
 def info(wire, section):
@@ -31,7 +24,7 @@ def pause_expiry(wire, paused):
 
 
 @pytest.mark.timeout(120)
-@kinds.on(kinds.in_memory, kinds.durable, follower)
+@on(in_memory, with_a_wal, replicated)
 def test_clients_are_notified(scene, start):
     node = start(server__keyspace_events="Eghx", server__threads=2)
     wire, listener = node.wire(), node.wire()
@@ -62,7 +55,7 @@ def test_clients_are_notified(scene, start):
 
 
 @pytest.mark.timeout(120)
-@kinds.on(kinds.in_memory, kinds.durable_in_groups, follower)
+@on(in_memory, with_a_wal_in_groups, replicated)
 def test_memory_is_returned(scene, start):
     wire = start(server__threads=2).wire()
     keys = [f"small:{i}" for i in range(1000)]
@@ -73,7 +66,7 @@ def test_memory_is_returned(scene, start):
     assert wire.ask("HLEN", "large") == 1 and wire.ask("MEMORY", "USAGE", "large") < 5000
 
 
-@kinds.on(kinds.in_memory, kinds.durable)
+@on(in_memory, with_a_wal)
 def test_volatile_policies_keep_the_hash(scene, start):
     wire = start().wire()
     assert wire.ask("HSETEX", "hash", "EX", 900, *fields(1)) == 1 and wire.ask("SET", "string", 1, "EX", 900) == "OK"

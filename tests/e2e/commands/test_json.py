@@ -8,7 +8,7 @@ from kit import launcher
 from kit.cache_cluster import cache_cluster, while_stable
 from kit.cluster import Cluster, three
 from kit.console import Console
-from kit.durable import Durable, ask_all, save
+from kit.durable import NO_SYNC, Durable, ask_all, save
 from kit.json_application import check_redis_py
 from kit.loomctl import tool
 from kit.plugins import wal_bytes
@@ -21,7 +21,6 @@ from kit.transfer import FAR_MS, do, rdb_payload
 from kit.until import until
 from kit.wire import command
 
-NO_SYNC = {"persistence__sync": "never"}
 
 
 def minified(value):

@@ -4,8 +4,9 @@ import importlib
 import pytest
 from compare_redis import TYPES, as_bytes, show
 
-from kit import kinds, valkey
+from kit import valkey
 from kit.cluster import Cluster
+from kit.modes import in_memory, on, with_a_wal
 from kit.until import until
 from kit.wire import Wire, command
 
@@ -72,7 +73,7 @@ def test_the_setting(scene):
     assert listener.reply()[2:] == [b"__keyspace@12__:" + key.encode(), b"lpush"]
 
 
-@kinds.on(kinds.in_memory, kinds.durable)
+@on(in_memory, with_a_wal)
 def test_what_no_command_names(scene, start):
     node = start(server__keyspace_events="E$xemnh", server__threads=2)
     wire, listener = node.wire(), listen(node.wire())

@@ -4,9 +4,8 @@ import socket
 import pytest
 
 from kit import valkey
-from kit.cluster import Cluster
 from kit.durable import ask_all
-from kit.kinds import durable, in_memory, on
+from kit.modes import in_memory, on, replicated, with_a_wal
 from kit.wire import Wire, command
 
 FILLED = [("SET", "string", "x" * 100000, "EX", 1000), ("HSET", "hash", "f", "v"), ("RPUSH", "list", *range(500)),
@@ -16,14 +15,8 @@ READS = [("GET", "string"), ("HGETALL", "hash"), ("LRANGE", "list", 0, -1), ("SM
 KEYS = [words[1] for words in FILLED]
 
 
-def follower(scene, **options):
-    cluster = Cluster(scene, **options).start_all().calm()
-    leader = cluster.status(0)["leaders"][0]
-    return next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) != leader)
-
-
 @pytest.mark.slow
-@on(in_memory, durable, follower)
+@on(in_memory, with_a_wal, replicated)
 def test_to_valkey(scene, start):
     node, port = start(), valkey.start(scene)
     with node.wire(limit_s=60) as here, Wire(port) as there:

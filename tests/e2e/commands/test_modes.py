@@ -7,8 +7,8 @@ import pytest
 
 from kit import memcached, where
 from kit.cache_cluster import partitions_for_tsan
-from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
+from kit.modes import cache_mode, in_memory, replicated, replicated_in_groups, with_a_wal
 from kit.row_service import RowService
 from kit.wire import Refused
 
@@ -16,23 +16,20 @@ pytestmark = [pytest.mark.slow, pytest.mark.needs_wal, pytest.mark.elections("4s
 
 KEYS = [f"key{i}" for i in range(64)]
 UNSHARDED_DB = 3
-NO_WAL = {"server__persistence_enabled": None, "persistence__dir": None, "persistence__segment_size": None,
-          "persistence__sync": None}
-MODES = {"In memory": (1, NO_WAL), "With a WAL": (1, {}), "Replicated": (3, {}),
-         "Sharded": (3, {"cluster__groups": 4}),
-         "Cache mode": (3, {"cluster__mode": "cache", **NO_WAL, **partitions_for_tsan()})}
+MODES = {"In memory": in_memory, "With a WAL": with_a_wal, "Replicated": replicated, "Sharded": replicated_in_groups,
+         "Cache mode": cache_mode.variant(**partitions_for_tsan())}
 
 
 class Deployment:
     """A Deployment runs one mode, with all the features that the page promises in every mode."""
 
-    def __init__(self, scene, n_nodes, options):
+    def __init__(self, scene, mode):
         self.scene, self.db, self.service = scene, 0, RowService(scene, row="value")
         options = {"storage__backend": "file", "storage__max_memory": "32MiB", "storage__max_stored": "256MiB",
                    "database_DOT_2__max_memory": "4MiB", f"database_DOT_{UNSHARDED_DB}__sharded": "false",
-                   **self.service.section(), **options}
-        self.cluster = Cluster(scene, **options) if n_nodes > 1 else None
-        self.alone = Durable(scene, **options)
+                   **self.service.section()}
+        self.cluster = mode.cluster(scene, **options) if mode.n_nodes > 1 else None
+        self.alone = Durable(scene, **mode.settings(**options))
         self.start()
 
     def start(self):
@@ -126,7 +123,7 @@ def promised(mode):
 
 @pytest.mark.parametrize("mode", MODES, ids=lambda mode: mode.lower().replace(" ", "_"))
 def test_the_table_is_true(scene, mode):
-    deployment, found = Deployment(scene, *MODES[mode]), {}
+    deployment, found = Deployment(scene, MODES[mode]), {}
     for feature, cell in promised(mode).items():
         found[feature] = "Yes" if PROBES[feature](deployment) else "No"
         if cell.endswith("*"):

@@ -7,9 +7,9 @@ import uuid
 import pytest
 
 from kit.cache_cluster import balanced, cache_cluster, partitions_for_tsan, while_stable
-from kit.cluster import Cluster
+from kit.cluster import LOW_OVERHEAD, Cluster
 from kit.durable import ask_all
-from kit.kinds import SHARDED, durable_in_groups, in_memory, on
+from kit.modes import in_memory, on, with_a_wal_in_groups
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -79,7 +79,7 @@ def check_whole_database(wire):
     assert wire.ask("EVAL", CALL, 0, "FLUSHDB") == "OK" and wire.ask("DBSIZE") == 0
 
 
-@on(in_memory, durable_in_groups)
+@on(in_memory, with_a_wal_in_groups)
 def test_one_node_has_the_whole_database(start):
     check_whole_database(start().wire())
 
@@ -289,7 +289,7 @@ def split_under_scripts(cluster):
 
 @pytest.mark.slow
 def test_replicated_cluster(scene):
-    cluster = Cluster(scene, **SHARDED, **UNSHARDED_1).start_all().calm()
+    cluster = Cluster(scene, **LOW_OVERHEAD, **UNSHARDED_1).start_all().calm()
     connect(cluster.nodes[0], ("FUNCTION", "LOAD", LIBRARY))
     leader, follower = leader_and_follower(cluster, KEYS[0])
     check_whole_database(follower.wire())
@@ -307,7 +307,7 @@ def test_replicated_cluster(scene):
 @pytest.mark.long
 @pytest.mark.elections("2s")
 def test_the_remedy_in_the_error_makes_the_flush_work(scene):
-    cluster = Cluster(scene, cluster__groups=16, **SHARDED).start_all().calm()
+    cluster = Cluster(scene, cluster__groups=16, **LOW_OVERHEAD).start_all().calm()
     wire = cluster.nodes[0].wire()
     fill(wire)
     assert is_error(wire.ask("EVAL", FLUSH_GROUP, 0), REMEDY) and wire.ask("FLUSHDB") == "OK"

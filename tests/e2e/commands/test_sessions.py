@@ -5,10 +5,11 @@ import subprocess
 import pytest
 from redis.sentinel import Sentinel
 
-from kit import kinds, node_js
+from kit import node_js
 from kit.cluster import Cluster
 from kit.durable import Durable
 from kit.login import info
+from kit.modes import in_memory, on, with_a_wal
 from kit.until import until
 from kit.wire import command
 
@@ -19,7 +20,7 @@ def named(node, name):
     return wire
 
 
-@kinds.on(kinds.in_memory, kinds.durable)
+@on(in_memory, with_a_wal)
 def test_pause(scene, start):
     node = start()
     admin, writer, queuer = node.wire(), named(node, "writer"), node.wire()
@@ -40,7 +41,7 @@ def test_pause(scene, start):
     node.stop()
 
 
-@kinds.on(kinds.in_memory, kinds.durable)
+@on(in_memory, with_a_wal)
 def test_reads_during_a_pause_of_writes(scene, start):
     node = start()
     admin, wire, reads = node.wire(), node.wire(limit_s=20), "#!lua flags=allow-oom,no-writes\nreturn 1"
@@ -64,7 +65,7 @@ def test_reads_during_a_pause_of_writes(scene, start):
     until(lambda: info(admin, "expired_keys") == 1, "the key to be removed")
 
 
-@kinds.on(kinds.in_memory, kinds.durable)
+@on(in_memory, with_a_wal)
 def test_fields_of_client_list(scene, start):
     node = start()
     admin, wire, sent = node.wire(), node.wire(), [("CLIENT", "SETNAME", "x"), ("WATCH", "a", "b")]

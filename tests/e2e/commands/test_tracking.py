@@ -5,8 +5,8 @@ import time
 
 import pytest
 
-from kit import kinds
 from kit.cluster import Cluster, status
+from kit.modes import in_memory, on, with_a_wal
 from kit.network import Network
 from kit.preload import preloaded
 from kit.settle import settle
@@ -114,7 +114,7 @@ def modes(node, writer):
     assert receiver.reply()[2] is None and plain.news() == [None] and bcast.news() == []
 
 
-@kinds.on(kinds.in_memory, kinds.durable)
+@on(in_memory, with_a_wal)
 def test_all_modes(scene, start):
     node = start()
     modes(node, node.wire())
@@ -213,7 +213,7 @@ class History:
         until(lambda: self.wrong or (self.n_writes >= n_writes and self.n_hits >= n_hits), "writes and hits", 90)
 
 
-@kinds.on(kinds.in_memory, kinds.durable)
+@on(in_memory, with_a_wal)
 def test_a_history(scene, start):
     node = start(server__threads=3)
     with History([node] * 2, [node] * 2) as history:

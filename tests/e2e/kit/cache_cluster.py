@@ -1,8 +1,11 @@
 """This module starts clusters in cache mode, and repeats the steps of a test if a stalled machine moves a group."""
 from kit import where
 from kit.cluster import Cluster
+from kit.durable import NO_WAL
 from kit.until import until
 from kit.wire import command
+
+CACHE_MODE = {"cluster__mode": "cache", "cluster__enabled": None, **NO_WAL}
 
 
 def partitions_for_tsan():
@@ -12,9 +15,7 @@ def partitions_for_tsan():
 
 
 def cache_cluster(scene, n=3, **options):
-    return Cluster(scene, n, **{"cluster__mode": "cache", "server__persistence_enabled": None, "persistence__dir": None,
-                                "persistence__segment_size": None, "cluster__enabled": None,
-                                **options})
+    return Cluster(scene, n, **{**CACHE_MODE, **options})
 
 
 def balanced(cluster):

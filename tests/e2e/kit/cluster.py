@@ -12,6 +12,7 @@ from kit.wire import Closed, Refused, command
 
 # These errors guarantee that the command was not executed. After any other failure, the outcome is unknown.
 NOT_DONE = ("CLUSTERDOWN", "TRYAGAIN", "MISCONF", "MOVED")
+LOW_OVERHEAD = {"persistence__sync": "never", "server__threads": 1}  # For clusters with many nodes or groups.
 LATE_S = 0.09  # This is slightly less than the time that a stopping node allows for one more request.
 
 

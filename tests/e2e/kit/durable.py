@@ -5,6 +5,8 @@ from kit.wire import Closed, Refused, command
 BATCH = 200  # Number of commands that ask_all() pipelines.
 SETTINGS = {"server__persistence_enabled": "true", "persistence__sync": "always",
             "persistence__segment_size": "1MiB"}
+NO_SYNC = {"persistence__sync": "never"}
+NO_WAL = dict.fromkeys([*SETTINGS, "persistence__dir"])  # An option with the value None is left out.
 
 
 class Durable:

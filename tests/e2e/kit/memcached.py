@@ -6,14 +6,12 @@ import struct
 import subprocess
 
 from kit import programs
-from kit.cache_cluster import balanced
-from kit.cluster import Cluster
-from kit.durable import Durable
 from kit.scene import free_port
 from kit.until import until
 from kit.wire import Closed, Wire
 
 DATABASE = 1
+PORT = {"protocol_DOT_memcached__port": free_port, "protocol_DOT_memcached__database": DATABASE}  # For any mode.
 REFUSAL = b"ERROR Too many open connections"
 HEADER = struct.Struct(">BBHBBHIIQ")
 REQUEST_MAGIC, RESPONSE_MAGIC = 0x80, 0x81
@@ -108,17 +106,8 @@ def start_memcached(scene):
 
 
 def section():
-    """Returns the options that open a memcached port."""
-    return {"protocol_DOT_memcached__port": free_port(), "protocol_DOT_memcached__database": DATABASE}
-
-
-class MemcachedCluster(Cluster):
-    def start(self, i, *args, **more):
-        return super().start(i, *args, **section(), **more)
-
-
-def replicated(scene, **options):
-    return MemcachedCluster(scene, persistence__sync="never", **options).start_all().calm(60)
+    """Returns the options that open a memcached port of one node."""
+    return {**PORT, "protocol_DOT_memcached__port": free_port()}
 
 
 def leader_of(cluster):
@@ -126,36 +115,6 @@ def leader_of(cluster):
     names = [cluster.name(i) for i in range(3)]
     some = next(i for i, node in enumerate(cluster.nodes) if node)
     return names.index(until(lambda: cluster.status(some)["leaders"][0], "a leader"))
-
-
-# ---- The modes for kinds.on(). Each returns all nodes, and the first is the node for a single client. ----
-
-def in_memory(scene):
-    return [scene.node(**section())]
-
-
-def with_a_log(scene):
-    return [Durable(scene, persistence__sync="never", **section()).start()]
-
-
-def follower(scene):
-    cluster = replicated(scene)
-    leader = cluster.nodes[leader_of(cluster)]
-    return sorted(cluster.nodes, key=lambda node: node is leader)
-
-
-def sharded(scene):
-    return replicated(scene, cluster__groups=8, cluster__replicas=1).nodes
-
-
-def cache_mode(scene):
-    cluster = MemcachedCluster(scene, cluster__mode="cache", server__persistence_enabled=None, persistence__dir=None,
-                               persistence__segment_size=None, cluster__enabled=None).start_all()
-    balanced(cluster)
-    return cluster.nodes
-
-
-MODES = (in_memory, with_a_log, follower, sharded, cache_mode)
 
 
 def exchange(scene, requests, **options):

@@ -93,7 +93,11 @@ class Scene:
         self.cleanups = []  # These functions are called in reverse order when the test ends.
 
     def node(self, *args, wait=True, **options):
-        """Starts a server on free ports. A setting is passed as section__key=value, such as storage__max_items=5."""
+        """Starts a server on free ports. A setting is passed as section__key=value, such as storage__max_items=5.
+
+        If a value is a function, such as free_port, each node calls it for a value of its own.
+        """
+        options = {name: value() if callable(value) else value for name, value in options.items()}
         for section in ("server", "health", "exporter.prometheus"):
             options.setdefault(section.replace(".", "_DOT_") + "__port", free_port())
         options.setdefault("server__threads", 8 if "thread" in where.sanitized() else 2)

@@ -1,20 +1,14 @@
 """These helpers change the settings of a cluster by files and by commands."""
 import signal
 
-from kit.cache_cluster import cache_cluster, partitions_for_tsan
-from kit.cluster import Cluster
+from kit.cache_cluster import partitions_for_tsan
 from kit.loomctl import rows
+from kit.modes import cache_mode, replicated, replicated_in_groups
 from kit.until import until
 
 POLICY = "eviction.policy"
-
-
-def sharded(scene, n=3, **options):
-    return Cluster(scene, n, cluster__groups=4, **options)
-
-
-def cached(scene, n=3, **options):
-    return cache_cluster(scene, n, **partitions_for_tsan(), **options)
+lockable_cache = cache_mode.variant(**partitions_for_tsan())  # A change of the settings locks all partitions.
+CLUSTERS = replicated, replicated_in_groups, lockable_cache
 
 
 class Files:

@@ -1,8 +1,6 @@
 """This module puts nodes of every kind in front of a PostgreSQL table whose loads a test can count and delay."""
 import contextlib
 
-from kit.cluster import Cluster
-from kit.durable import Durable
 from kit.postgres import Postgres
 from kit.until import until
 
@@ -54,31 +52,6 @@ class Table(Postgres):
         self.sql("SELECT pg_advisory_lock(hashtext(%s))", name)
         yield lambda: until(self.is_delaying, "the load to begin")
         self.sql("SELECT pg_advisory_unlock(hashtext(%s))", name)
-
-
-# Each kind returns a list of nodes. In a cluster with one Raft group, the leader is the last.
-def in_memory(scene, **options):
-    return [scene.node(**options)]
-
-
-def durable(scene, **options):
-    return [Durable(scene, persistence__sync="never", **options).start()]
-
-
-def clustered(scene, **options):
-    cluster = Cluster(scene, **{"persistence__sync": "never", **options}).start_all().calm()
-    leader = cluster.status(0)["leaders"][0]
-    return [cluster.nodes[i] for i in sorted(range(len(cluster.nodes)), key=lambda i: cluster.name(i) == leader)]
-
-
-def sharded(scene, **options):
-    """Starts four nodes, so that each lacks some of the Raft groups."""
-    return clustered(scene, n=4, cluster__groups=8, cluster__expect=4, **options)
-
-
-def cache_mode(scene, **options):
-    return Cluster(scene, cluster__mode="cache", server__persistence_enabled=None, persistence__dir=None,
-                   persistence__segment_size=None, **options).start_all().nodes
 
 
 def total(nodes, field):

@@ -1,13 +1,12 @@
 """This module starts sharded clusters in which each Raft group has one replica."""
-from kit.cluster import Cluster
+from kit.durable import NO_SYNC
+from kit.modes import sharded
 
 LIBRARY = "#!lua name=kept\nredis.register_function('fetch', function(keys) return redis.call('GET', keys[1]) end)"
-NO_SYNC = {"persistence__sync": "never"}
 
 
-def sharded(scene, n=3, **options):
-    cluster = Cluster(scene, n, **{"cluster__groups": 8, "cluster__replicas": 1, **NO_SYNC, **options})
-    return cluster.start_all().calm(60)
+def running_sharded(scene, n=None, **options):
+    return sharded.cluster(scene, n, **NO_SYNC, **options).start_all().calm(60)
 
 
 def holder(cluster, group):

@@ -9,8 +9,9 @@ import sys
 import pytest
 
 from kit import node_js, programs, where
-from kit.kinds import on
-from kit.memcached import MODES
+from kit.durable import NO_SYNC
+from kit.memcached import PORT
+from kit.modes import MODES, on
 from kit.until import until
 
 pytestmark = pytest.mark.slow
@@ -42,29 +43,29 @@ def check_without_and_with_sasl(node, *program):
     assert output_of(*program, node.memcached_port, *require_login(node)) == "done\n"
 
 
-@on(*MODES)
+@on(*MODES, **PORT, **NO_SYNC)
 @pytest.mark.timeout(120)
 def test_memccapable_and_memjs(start):
     memccapable, node_program = programs.required("memccapable"), node_js.packages(FOLDER)
-    node = start()[0]
+    node = start()
     output = output_of(memccapable, "-h", "127.0.0.1", "-p", node.memcached_port, "-t", 60, "-v")
     assert output.count("[pass]") == 54 and output.endswith("All tests passed\n"), output
     check_without_and_with_sasl(node, node_program, FOLDER / "memcached.mjs")
 
 
-@on(long=MODES)
+@on(long=MODES, **PORT, **NO_SYNC)
 def test_php(start):
-    check_without_and_with_sasl(start()[0], programs.required("php", "libraries"), FOLDER / "memcached.php")
+    check_without_and_with_sasl(start(), programs.required("php", "libraries"), FOLDER / "memcached.php")
 
 
-@on(long=MODES)
+@on(long=MODES, **PORT, **NO_SYNC)
 def test_dalli(start):
     """Debian 12 has Dalli 3.0, which uses only the binary protocol. Debian 13 has 3.2, which adds the meta commands."""
-    check_without_and_with_sasl(start()[0], programs.required("ruby", "libraries"), FOLDER / "memcached.rb")
+    check_without_and_with_sasl(start(), programs.required("ruby", "libraries"), FOLDER / "memcached.rb")
 
 
-@on(long=MODES)
+@on(long=MODES, **PORT, **NO_SYNC)
 def test_django(start):
     if not all(map(importlib.util.find_spec, ("django", "pymemcache"))):
         pytest.skip("Django or pymemcache is not installed. Run: scripts/setup libraries")
-    assert output_of(sys.executable, FOLDER / "memcached_django.py", start()[0].memcached_port) == "done\n"
+    assert output_of(sys.executable, FOLDER / "memcached_django.py", start().memcached_port) == "done\n"

@@ -15,8 +15,9 @@ from memcached_differences import DIFFERENCES, NOT_DRAWN, Step, may_be_misread
 from memcached_requests import Generator, overwrite
 
 from kit import where
-from kit.kinds import on
-from kit.memcached import MODES, Connection, Packet, connect, packet, start_memcached
+from kit.durable import NO_SYNC
+from kit.memcached import PORT, Connection, Packet, connect, packet, start_memcached
+from kit.modes import MODES, on
 from kit.wire import Closed
 
 END_OPAQUE = 2**32 - 1  # No drawn request has this value.
@@ -179,11 +180,11 @@ def test_the_guide_states_each_difference():
     assert [quotation for quotation in (*DIFFERENCES, *NOT_DRAWN) if quotation not in guide] == []
 
 
-@on(slow=MODES)
-def test_random_requests(scene, start):
-    Comparison(start(), start_memcached(scene), start.func.__name__).run(1500)
+@on(slow=MODES, **PORT, **NO_SYNC)
+def test_random_requests(scene, mode, start_all):
+    Comparison(start_all(), start_memcached(scene), mode.name).run(1500)
 
 
-@on(long=MODES)
-def test_random_requests_at_length(scene, start):
-    Comparison(start(), start_memcached(scene), random.randrange(10**9)).run(30_000)
+@on(long=MODES, **PORT, **NO_SYNC)
+def test_random_requests_at_length(scene, start_all):
+    Comparison(start_all(), start_memcached(scene), random.randrange(10**9)).run(30_000)

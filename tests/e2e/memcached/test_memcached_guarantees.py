@@ -6,11 +6,10 @@ import threading
 
 import pytest
 
-from kit.durable import Durable, save
-from kit.kinds import on
+from kit.durable import NO_SYNC, Durable, save
 from kit.loomctl import tool
-from kit.memcached import (DATABASE, ServerError, cache_mode, connect, follower, in_memory, leader_of, packet,
-                           replicated, section, sharded)
+from kit.memcached import DATABASE, PORT, ServerError, connect, leader_of, packet, section
+from kit.modes import cache_mode, in_memory, on, replicated, sharded
 from kit.tier import BACKENDS, on_disk
 from kit.until import until
 from kit.wire import Closed
@@ -52,7 +51,7 @@ class Counter:
 @pytest.mark.parametrize("n_rounds", [pytest.param(1, marks=[pytest.mark.slow, pytest.mark.timeout(120)]),
                                       pytest.param(10, marks=pytest.mark.long)])
 def test_a_cas_counter_loses_no_update(scene, n_rounds):
-    cluster = replicated(scene)
+    cluster = replicated.start_all(scene, **PORT, **NO_SYNC).cluster
     counter = Counter(cluster)
     with connect(cluster.nodes[0]) as connection:
         assert connection.request("set counter 7 0 1", b"0").line == b"STORED"
@@ -92,7 +91,7 @@ def item_at(node, key):
 @pytest.mark.slow
 @pytest.mark.elections("500ms")
 def test_no_quorum_is_an_error_and_not_a_miss(scene):
-    cluster = replicated(scene, cluster__wait="200ms")
+    cluster = replicated.start_all(scene, **PORT, **NO_SYNC, cluster__wait="200ms").cluster
     survivor = (leader_of(cluster) + 1) % 3
     for i in {0, 1, 2} - {survivor}:
         cluster.kill(i)
@@ -126,10 +125,11 @@ def contend(connections, request):
     return connections[winner], int(flags[winner][0][1:]), responses[winner].data, b"X" in flags[winner]
 
 
-@on(in_memory, slow=(follower, sharded, cache_mode))
-def test_one_client_wins_a_lease(start):
+@on(in_memory, slow=(replicated, sharded, cache_mode), **PORT, **NO_SYNC)
+def test_one_client_wins_a_lease(start_all):
     with contextlib.ExitStack() as stack:
-        connections = [stack.enter_context(connect(node)) for node in itertools.islice(itertools.cycle(start()), 12)]
+        nodes = itertools.cycle(start_all())
+        connections = [stack.enter_context(connect(node)) for node in itertools.islice(nodes, 12)]
         for key in range(12):
             connections.append(connections.pop(0))
             for flag, old, value in ("N1000", b"", b"first"), ("R2000", b"first", b"again"), ("", b"again", b"fresh"):

@@ -11,7 +11,7 @@ import pytest
 
 from kit import where
 from kit.containers import MODES, Containers, figures, full_node, value_of
-from kit.kinds import clustered
+from kit.modes import at_the_leader
 from kit.pki import Authority
 from kit.preload import preloaded
 from kit.pressure import MIB, send_only
@@ -470,7 +470,7 @@ def test_a_read_that_has_waited_is_still_tracked(scene):
 
 @pytest.mark.slow
 def test_a_read_that_runs_again_after_a_later_one_is_still_tracked(scene):
-    node = clustered(scene, **TIGHT)  # A member queues every read.
+    node = at_the_leader.start(scene, **TIGHT)  # A member queues every read.
     with node.wire() as wire, node.wire() as other:
         wire.ask("HELLO", 3)
         assert wire.ask("CLIENT", "TRACKING", "ON", "OPTIN") == wire.ask("CLIENT", "CACHING", "YES") == "OK"
@@ -482,7 +482,8 @@ def test_a_read_that_runs_again_after_a_later_one_is_still_tracked(scene):
         assert wire.reply() == [b"invalidate", [b"x"]]
 
 
-@pytest.mark.parametrize("start", [Scene.node, with_wal, pytest.param(clustered, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("start", [Scene.node, with_wal, pytest.param(at_the_leader.start, marks=pytest.mark.slow)],
+                         ids=["in_memory", "with_a_wal", "at_the_leader"])
 def test_a_transaction_that_waits_still_watches_its_keys(scene, start):
     node = start(scene, **TIGHT)
     with node.wire() as wire, node.wire() as other:

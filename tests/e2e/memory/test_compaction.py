@@ -5,7 +5,7 @@ A sanitizer has its own allocator and shadow memory, so in those builds only the
 import pytest
 
 from kit import where
-from kit.kinds import durable, in_memory, on
+from kit.modes import in_memory, on, with_a_wal
 from kit.until import until
 from kit.wire import command
 
@@ -52,7 +52,7 @@ def test_drifting_sizes(scene):
 
 
 @pytest.mark.long
-@on(in_memory, durable)
+@on(in_memory, with_a_wal)
 def test_drifting_small_and_large_sizes(start):
     drift(start, [("SET", "v" * 100), ("SET", "v" * 300000), ("RPUSH", *["v" * 3000] * 8), ("SET", "v" * 400)])
 

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from kit.kinds import clustered, durable, in_memory, on
+from kit.modes import at_the_leader, in_memory, on, with_a_wal
 from kit.until import until
 from kit.wire import command
 
@@ -15,7 +15,7 @@ def unfreed(info):
     return int(re.search(rb"lazyfree_pending_objects:(\d+)", info)[1])
 
 
-@on(in_memory, durable, slow=(clustered,))
+@on(in_memory, with_a_wal, slow=(at_the_leader,))
 def test_a_full_node_is_refilled_at_once(start):
     wire = start(storage__max_memory="4MiB", eviction__policy="none").wire()
     refill = [("SET", i, VALUE) for i in range(1400)]
@@ -26,7 +26,7 @@ def test_a_full_node_is_refilled_at_once(start):
     until(lambda: unfreed(wire.ask("INFO", "memory")) == 0, "the keys to be freed in the background")
 
 
-@on(in_memory, durable, slow=(clustered,))
+@on(in_memory, with_a_wal, slow=(at_the_leader,))
 def test_a_synchronous_flush_has_freed_its_keys(start):
     wire = start().wire()
     wire.ask("EVAL", "for i = 1, 20000 do redis.call('set', i, i) end", 0)
@@ -47,7 +47,7 @@ def test_fields_expire_after_their_flush_was_rolled_back(scene):
 
 
 @pytest.mark.slow
-@on(durable)
+@on(with_a_wal)
 def test_a_snapshot_does_not_keep_the_tier_full(start, tmp_path):
     wire = start(storage__backend="file", storage_DOT_file__dir=tmp_path, storage__max_memory="8MiB",
                  storage__max_stored="64MiB", storage__timeout="60s", eviction__policy="none", snapshot__rate="1MiB",
@@ -68,7 +68,7 @@ def test_a_snapshot_does_not_keep_the_tier_full(start, tmp_path):
 
 @pytest.mark.timing
 @pytest.mark.parametrize("name", ["FLUSHALL", "FLUSHDB"])
-@on(in_memory, durable)
+@on(in_memory, with_a_wal)
 def test_five_million_keys_are_flushed_within_five_milliseconds(start, name):
     wire = start(storage__max_memory="1GiB", persistence__sync="never").wire(limit_s=60)
     for first in range(0, 5_000_000, 100_000):

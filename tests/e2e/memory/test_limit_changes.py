@@ -8,7 +8,8 @@ import pytest
 from kit.cache_cluster import pipeline
 from kit.cluster import Cluster, lead
 from kit.loomctl import ctl
-from kit.settings import POLICY, Files, ask, await_value, doctor, policy, reload, settle, sharded, values
+from kit.modes import replicated, replicated_in_groups
+from kit.settings import POLICY, Files, ask, await_value, doctor, policy, reload, settle, values
 from kit.until import until
 from kit.wire import Refused
 
@@ -75,7 +76,7 @@ def test_one_command_changes_limits_and_policies_at_once(scene, where):
     if where == "alone":
         node = scene.node()
     else:
-        cluster = (sharded if where == "sharded" else Cluster)(scene).start_all()
+        cluster = (replicated_in_groups if where == "sharded" else replicated).cluster(scene).start_all()
         lead(cluster, 0)
         node = cluster.nodes[1]
     for changes in (memory_changes, database_changes, item_changes):
@@ -141,8 +142,8 @@ def test_a_policy_protects_its_keys_while_it_waits_for_an_earlier_swap(scene, na
 
 # --- an edit that spreads through a cluster ---
 
-def filled(scene, text=limits(24, 16), make=Cluster):
-    cluster = make(scene)
+def filled(scene, text=limits(24, 16), mode=replicated):
+    cluster = mode.cluster(scene)
     files = Files(cluster, *[text] * 3).start_all()
     fill(cluster.nodes[0])
     settle(cluster)

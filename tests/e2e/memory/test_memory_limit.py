@@ -5,7 +5,7 @@ import time
 import pytest
 
 from kit import pressure, where
-from kit.kinds import clustered, durable, durable_in_groups, in_memory, on
+from kit.modes import at_the_leader, in_memory, on, with_a_wal, with_a_wal_in_groups
 from kit.until import until
 from kit.wire import command
 
@@ -35,7 +35,7 @@ def fill(wire):
     within_limit(wire)
 
 
-@on(in_memory, durable, durable_in_groups, slow=[clustered])
+@on(in_memory, with_a_wal, with_a_wal_in_groups, slow=[at_the_leader])
 def test_large_values_are_kept_or_refused(start):
     """This test uses the lfu policy, for which a new entry is the preferred victim."""
     part = b"x" * (MIB - 100)
@@ -81,7 +81,7 @@ def change_nothing(wire):
         assert got.startswith(said), (words[:2], got)
 
 
-@on(in_memory, durable, clustered)
+@on(in_memory, with_a_wal, at_the_leader)
 def test_what_changes_nothing_evicts_nothing(start):
     with start(storage__max_memory=LIMIT, eviction__policy="lru").wire() as wire:
         fill(wire)
@@ -92,7 +92,7 @@ def test_what_changes_nothing_evicts_nothing(start):
         assert wire.ask("DBSIZE") > n_keys - 100, "a megabyte is 1000 keys; the last debts of the filling are few"
 
 
-@on(in_memory, durable)
+@on(in_memory, with_a_wal)
 def test_what_changes_nothing_is_not_refused(start):
     with start(storage__max_memory=LIMIT, eviction__policy="none").wire() as wire:
         wire.ask("SET", "k", "v")
@@ -102,7 +102,7 @@ def test_what_changes_nothing_is_not_refused(start):
         assert wire.reply() == 1 and wire.reply().startswith("OOM"), "it does change something, behind the DEL"
 
 
-@on(in_memory, durable, durable_in_groups, slow=[clustered])
+@on(in_memory, with_a_wal, with_a_wal_in_groups, slow=[at_the_leader])
 def test_debts_are_paid_while_idle(start):
     """An idle node catches up on expiry and eviction. A fixed amount per tick would take minutes at this interval."""
     with start(storage__expire_interval="500ms").wire() as wire:
@@ -114,7 +114,7 @@ def test_debts_are_paid_while_idle(start):
 
 
 @pytest.mark.timing
-@on(in_memory, durable, clustered)
+@on(in_memory, with_a_wal, at_the_leader)
 def test_expiry_keeps_up(start):
     """At 50,000 expiring keys per second, the node never holds more than two seconds' worth."""
     with start(persistence__segment_size="64MiB").wire() as wire:
@@ -141,7 +141,7 @@ def test_the_tables_shrink_with_a_lowered_limit(scene, policy):
 @pytest.mark.needs_wal
 def test_a_growing_reply_stays_within_the_process_limit(scene):
     """The node recomputes its available memory periodically, and so also while it copies a large buffer."""
-    node = durable(scene, storage__max_memory=64 * MIB, persistence__sync="never")
+    node = with_a_wal.start(scene, storage__max_memory=64 * MIB, persistence__sync="never")
     wire, greedy = node.wire(), [node.wire(limit_s=200) for _ in range(4)]
     pressure.fill(wire, "key", 20_000, 34 * MIB)
     for one in greedy:

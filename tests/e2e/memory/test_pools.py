@@ -7,9 +7,8 @@ import threading
 
 import pytest
 
-from kit.cluster import Cluster, lead
+from kit.cluster import LOW_OVERHEAD, Cluster, lead
 from kit.durable import Durable, ask_all
-from kit.kinds import SHARDED
 from kit.loomctl import ctl
 from kit.placement import view
 from kit.tier import BACKENDS, on_disk
@@ -320,7 +319,7 @@ def test_a_queue_survives_changes_of_the_node_and_its_section_together(scene):
 
 @pytest.mark.timeout(240)
 def test_a_leader_without_the_section_keeps_the_queue(scene):
-    cluster = Cluster(scene, 3, cluster__groups=1, storage__max_memory=2 * MIB, eviction__policy="lru", **SHARDED)
+    cluster = Cluster(scene, 3, cluster__groups=1, storage__max_memory=2 * MIB, eviction__policy="lru", **LOW_OVERHEAD)
     for i in range(3):
         cluster.start(i, database_DOT_1__max_memory=MIB, database_DOT_1__policy="none")
     cluster.ready().stop(0)
@@ -346,7 +345,7 @@ def test_a_leader_without_the_section_keeps_the_queue(scene):
 @pytest.mark.elections("2s")
 @pytest.mark.timeout(240)
 def test_on_a_sharded_cluster(scene):
-    cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=4, **SECTIONS, **SHARDED).start_all().calm(90)
+    cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=4, **SECTIONS, **LOW_OVERHEAD).start_all().calm(90)
     jobs = check_queue_beside_cache(cluster.nodes[0])
 
     def are_within_limits():

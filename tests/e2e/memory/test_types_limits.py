@@ -9,7 +9,7 @@ import pytest
 from kit import where
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
-from kit.kinds import clustered, durable, durable_in_groups, in_memory, on
+from kit.modes import at_the_leader, in_memory, on, with_a_wal, with_a_wal_in_groups
 from kit.until import until
 from kit.wire import Refused
 
@@ -49,7 +49,7 @@ def fill_beyond_the_limit(wire, name, evicts):
 
 
 @pytest.mark.slow
-@on(in_memory, durable)
+@on(in_memory, with_a_wal)
 def test_each_type_under_each_policy(scene, start):
     policies = sorted(path.stem.partition("_")[2] for path in (where.build() / "plugins").glob("eviction_*.so"))
     assert "none" in policies and len(policies) >= 5, policies
@@ -79,7 +79,7 @@ def inflating_list(n_elements):
     return sealed(b"\x01\x80" + struct.pack(">I", n_elements) + element * n_elements)
 
 
-@on(in_memory, durable, clustered)
+@on(in_memory, with_a_wal, at_the_leader)
 def test_nothing_is_built_beyond_the_limit(scene, start):
     with start(storage__max_memory=LIMIT).wire(limit_s=60) as wire:
         wire.ask("SET", "bystander", "x" * 100000)
@@ -96,7 +96,7 @@ def test_nothing_is_built_beyond_the_limit(scene, start):
 
 @pytest.mark.slow
 @pytest.mark.defaults("snapshot.entries")
-@on(in_memory, durable, durable_in_groups, clustered)
+@on(in_memory, with_a_wal, with_a_wal_in_groups, at_the_leader)
 def test_what_is_filled_and_multiplied_at_once_is_bounded(scene, start):
     """A dry run cannot estimate the memory of these commands, because their source is still empty."""
     members = [f"{k:01000}" for k in range(300)]
@@ -129,7 +129,7 @@ def test_replay_builds_what_was_built_whatever_the_limit_is_now(scene):
         assert 0 < len(keys) < 100 and sorted(wire.ask("KEYS", "*")) == keys
 
 
-@on(in_memory, durable)
+@on(in_memory, with_a_wal)
 def test_without_eviction_the_limits_hold(scene, start):
     with start(eviction__policy="none", storage__max_memory=LIMIT, storage__max_items=6,
                storage__partitions=1).wire(limit_s=60) as wire:

@@ -13,12 +13,13 @@ from kit.cache_cluster import cache_cluster
 from kit.cluster import Cluster, lead
 from kit.console import Console
 from kit.doctor import finding, findings, healthy
-from kit.durable import Durable, ask_all, save
+from kit.durable import NO_SYNC, Durable, ask_all, save
 from kit.loomctl import ctl, rows, run
+from kit.modes import on, replicated, with_a_wal
 from kit.plugins import fill, fixture
 from kit.preload import preloaded
 from kit.scene import free_port
-from kit.source_table import UPSERT, Table, clustered, durable
+from kit.source_table import UPSERT, Table
 from kit.traffic import Traffic
 from kit.until import until
 from kit.wire import command
@@ -138,11 +139,11 @@ def test_a_paused_write_counts_as_latency(scene):
 
 @pytest.mark.slow
 @pytest.mark.needs_wal
-@pytest.mark.parametrize("kind", [durable, clustered])
-def test_write_through_counts_in_the_latency_and_the_errors(scene, kind):
+@on(with_a_wal, replicated, **NO_SYNC)
+def test_write_through_counts_in_the_latency_and_the_errors(scene, start):
     table = Table(scene)
     store = UPSERT.format("$2 || pg_sleep(0.3)::text", "$3")
-    node = kind(scene, **table.section(write="through", store=store))[0]
+    node = start(**table.section(write="through", store=store))
     with node.wire() as wire:
         assert ask_all(wire, [("SET", "t:a", 1), ("MULTI",), ("APPEND", "t:a", 1), ("EXEC",)])[-1] == [2]
         assert min(percentile_us(wire, name) for name in ("set", "append")) >= 250_000
@@ -174,7 +175,8 @@ def test_a_script_that_does_not_end(scene):
 @pytest.mark.slow
 @pytest.mark.needs_wal
 def test_a_setting_that_waits_for_a_script_blocks_no_probe(scene):
-    follower, _, leader = clustered(scene, server__command_timeout="2min", server__script_busy_after="1s")
+    follower, _, leader = replicated.start_all(scene, **NO_SYNC, server__command_timeout="2min",
+                                               server__script_busy_after="1s")
     with leader.wire() as running, follower.wire() as wire:
         running.send(command("EVAL", "redis.log(redis.LOG_WARNING, 'looping') while true do end", 1, "a"))
         leader.wait_log("looping")  # A write in the script's own batch would wait for it.

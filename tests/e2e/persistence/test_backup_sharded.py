@@ -9,9 +9,9 @@ import pytest
 
 from kit import where
 from kit.cluster import Cluster, as_map
-from kit.durable import ask_all
+from kit.durable import NO_SYNC, ask_all
 from kit.loomctl import run, tool
-from kit.unreplicated import LIBRARY, NO_SYNC, holder, sharded
+from kit.unreplicated import LIBRARY, holder, running_sharded
 from kit.until import until
 
 KEYS = 300
@@ -50,7 +50,7 @@ def check_backup(scene, file):
 @pytest.mark.elections
 @pytest.mark.timeout(180)
 def test_restore_with_other_numbers_of_groups(scene):
-    old, file = sharded(scene), scene.directory / "backup"
+    old, file = running_sharded(scene), scene.directory / "backup"
     fill(old.nodes[0])
     words = [f"word{i}" for i in range(50)]
     with old.nodes[0].wire(limit_s=60) as wire:
@@ -123,7 +123,7 @@ def test_closed_and_stalled_pipes(scene):
 @pytest.mark.long
 @pytest.mark.timeout(180)
 def test_missing_slots_fail_the_backup(scene):
-    cluster = sharded(scene)
+    cluster = running_sharded(scene)
     fill(cluster.nodes[0])
     first = holder(cluster, 0)  # Every command needs the ACL users in this group.
     cluster.kill((first + 1) % 3)
@@ -164,7 +164,7 @@ def test_while_replicas_move(scene):
 @pytest.mark.elections
 @pytest.mark.timeout(300)
 def test_during_and_after_splits(scene):
-    cluster = sharded(scene, cluster__groups=2, cluster__replicas=2)
+    cluster = running_sharded(scene, cluster__groups=2, cluster__replicas=2)
     fill(cluster.nodes[0])
     files = []
 
@@ -186,7 +186,7 @@ def test_during_and_after_splits(scene):
 @pytest.mark.long
 @pytest.mark.timeout(300)
 def test_a_source_dies(scene):
-    cluster, file = sharded(scene, 5, cluster__expect=5, cluster__replicas=3), scene.directory / "backup"
+    cluster, file = running_sharded(scene, 5, cluster__expect=5, cluster__replicas=3), scene.directory / "backup"
     fill(cluster.nodes[0])
     with subprocess.Popen([where.build() / "loomctl", "-p", str(cluster.ports[0]), "backup", file]) as backup:
         scene.cleanups.append(backup.kill)
@@ -205,7 +205,7 @@ def is_writing_keys(directory):
 
 @pytest.mark.slow
 def test_flushdb_does_not_fail_a_backup(scene):
-    cluster, file = sharded(scene, 1, cluster__expect=1, snapshot__rate="1MiB"), scene.directory / "backup"
+    cluster, file = running_sharded(scene, 1, cluster__expect=1, snapshot__rate="1MiB"), scene.directory / "backup"
     node = cluster.nodes[0]
     fill(node)
     with node.wire(limit_s=60) as wire:

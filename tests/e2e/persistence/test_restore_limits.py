@@ -9,10 +9,10 @@ import pytest
 from kit import cgroup, where
 from kit.cluster import Cluster
 from kit.doctor import finding, findings
-from kit.durable import Durable, ask_all, save
+from kit.durable import NO_SYNC, Durable, ask_all, save
 from kit.loomctl import tool
 from kit.tier import on_disk
-from kit.unreplicated import LIBRARY, NO_SYNC, sharded
+from kit.unreplicated import LIBRARY, running_sharded
 from kit.until import until
 
 pytestmark = pytest.mark.needs_wal
@@ -206,7 +206,7 @@ def test_restored_keys_outlast_a_restart_of_all_nodes(scene):
 @pytest.mark.slow
 @pytest.mark.elections
 def test_restored_keys_outlast_new_replicas_until_clients_add_more(scene):
-    old, new = durable(scene, "old").start(), sharded(scene, storage__max_items=2990)
+    old, new = durable(scene, "old").start(), running_sharded(scene, storage__max_items=2990)
     fill(old, 3000, value=b"v")
     tool("restore", backup_of(scene, old), port=new.ports[0])
     wire = new.nodes[0].wire()

@@ -6,13 +6,13 @@ import pytest
 from kit import where
 from kit.cache_cluster import balanced, pipeline, while_stable
 from kit.cluster import Clients, Cluster, lead
+from kit.modes import on
 from kit.plugins import answer, fixture
-from kit.settings import ask, cached, doctor, sharded
+from kit.settings import CLUSTERS, ask, doctor
 from kit.until import until
 from kit.wire import Refused, command
 
 pytestmark = [pytest.mark.needs_wal, pytest.mark.slow]
-MODES = pytest.mark.parametrize("make", [Cluster, sharded, cached], ids=["replicated", "sharded", "cache"])
 TEXT = {"plugins__load": fixture("text"), "plugins__commands": "text"}
 WITHOUT = {"plugins__load": None, "plugins__commands": None}
 
@@ -30,10 +30,10 @@ def plugin_of_the_readme(scene):
     return {"plugins__load": source.with_suffix(".so"), "plugins__commands": "getor"}
 
 
-@MODES
-def test_an_upgrade_adds_the_plugin_of_the_readme_and_a_rollback_removes_it(scene, make):
+@on(*CLUSTERS)
+def test_an_upgrade_adds_the_plugin_of_the_readme_and_a_rollback_removes_it(scene, mode):
     """Like a StatefulSet, the test begins with the last node, and continues only when the new process is ready."""
-    cluster, getor = make(scene).start_all(), plugin_of_the_readme(scene)
+    cluster, getor = mode.cluster(scene).start_all(), plugin_of_the_readme(scene)
 
     def roll(options):
         for i in 2, 1, 0:
@@ -52,7 +52,7 @@ def test_an_upgrade_adds_the_plugin_of_the_readme_and_a_rollback_removes_it(scen
             roll({})
             assert all("unknown command" in ask(node, "GETOR", "missing", "blue") for node in cluster.nodes)
     assert clients.problem is None and clients.n_refused == 0 and clients.n_unknown == clients.n_late
-    if make is not cached:  # A node of a cache loses its keys when it stops.
+    if mode.has_wal:  # A node of a cache loses its keys when it stops.
         clients.check()
     with cluster.nodes[1].wire() as wire:
         assert wire.ask("AUTH", "app", "x") == "OK" and wire.ask("EVAL", "return redis.call('incr', KEYS[1])", 1, "n")
@@ -82,14 +82,14 @@ def check_refusals(cluster):
     assert pipeline(node, [("AUTH", "app", "x"), ("EVAL", "return redis.call('get', KEYS[1])", 1, key)])[1] == b"ab"
 
 
-@MODES
-def test_a_leader_without_the_plugin_refuses_its_commands(scene, make):
-    cluster = make(scene, **TEXT).start_all()
+@on(*CLUSTERS)
+def test_a_leader_without_the_plugin_refuses_its_commands(scene, mode):
+    cluster = mode.cluster(scene, **TEXT).start_all()
     assert [answer(node, "TEXT.PUT", "written", "v") for node in cluster.nodes] == [b"v"] * 3
     assert ask(cluster.nodes[0], "ACL", "SETUSER", "app", "on", "nopass", "~*", "+@all", "-text.upper") == "OK"
     restart(cluster, 2, **WITHOUT)
     until(lambda: "plugins.commands" in doctor(cluster.nodes[0]), "the doctor to report the difference")
-    if make is cached:
+    if not mode.has_wal:
         while_stable(cluster, lambda: check_refusals(cluster))
         balanced(cluster)
     else:

@@ -7,6 +7,7 @@ import pytest
 from kit import where
 from kit.cluster import Cluster
 from kit.durable import Durable
+from kit.modes import cache_mode, on, replicated, sharded
 from kit.plugins import answer, fixture
 from kit.refusal import EXIT_CONFIG, assert_message, assert_recovery_refused, stored_data
 from kit.tier import on_disk
@@ -14,9 +15,6 @@ from kit.until import until
 
 SHIPPED = where.build() / "plugins"
 BUNDLED = {"plugins__disable": "", "plugins__load": "", "plugins__commands": ""}
-MODES = {"replicated": {"cluster__groups": 1},
-         "sharded": {"cluster__groups": 4, "cluster__replicas": 1},
-         "cache": {"cluster__mode": "cache", "server__persistence_enabled": "false"}}
 
 
 def outside_bloom(scene, vendor=b"Outside"):
@@ -30,9 +28,9 @@ def outside_bloom(scene, vendor=b"Outside"):
 @pytest.mark.slow
 @pytest.mark.elections
 @pytest.mark.timeout(120)
-@pytest.mark.parametrize("mode", MODES)
+@on(replicated, sharded.variant(cluster__groups=4), cache_mode)
 def test_a_cluster_uses_an_outside_bloom_filter(scene, mode):
-    cluster = Cluster(scene, **MODES[mode], **outside_bloom(scene)).start_all().calm()
+    cluster = mode.cluster(scene, **outside_bloom(scene)).start_all().calm()
     cluster.stop(2)
     for options, why in ((BUNDLED, "data type mismatch: the bundled plugin bloom"),
                          (outside_bloom(scene, b"Another"), "the plugin of the same vendor")):
@@ -43,7 +41,7 @@ def test_a_cluster_uses_an_outside_bloom_filter(scene, mode):
     cluster.start(2)
     for node in cluster.ready().calm().nodes:
         assert [answer(node, "BF.ADD", key, "item") for key in range(12)] == ["OK"] * 12
-    if mode != "cache":
+    if mode.has_wal:
         answer(cluster.nodes[0], "SAVE")
         cluster.stop_all()
         cluster.start_all()

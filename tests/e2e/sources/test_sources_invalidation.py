@@ -13,11 +13,11 @@ import time
 import pytest
 
 from kit import doctor
-from kit.cache_cluster import cache_cluster
-from kit.cluster import Cluster, lead
-from kit.kinds import on
+from kit.cluster import lead
+from kit.durable import NO_SYNC
 from kit.loomctl import ctl
-from kit.source_table import Table, durable, in_memory, total
+from kit.modes import cache_mode, in_memory, on, replicated, sharded_on_four, with_a_wal
+from kit.source_table import Table, total
 from kit.until import until
 from kit.wire import Closed, Refused, command
 
@@ -31,31 +31,19 @@ Change = collections.namedtuple("Change", "value began committed")
 Read = collections.namedtuple("Read", "node words value began ended")
 
 
-def clustered(scene, **options):
-    return Cluster(scene, persistence__sync="never", **options).start_all().calm()
-
-
-def sharded(scene, **options):
-    return clustered(scene, n=4, cluster__groups=8, cluster__expect=4, **options)
-
-
-def cache_mode(scene, **options):
-    return cache_cluster(scene, **options).start_all()
-
-
 class Site:
     """Site is a table, the nodes that cache it, and the history of its rows."""
 
-    def __init__(self, scene, start, timeout, **strings):
+    def __init__(self, scene, start_all, timeout, **strings):
         self.table, self.serial = Table(scene), itertools.count()
         self.triggers = "".join(ctl(None, "source", "trigger", name, "items", "id")[0] for name in "sh")
         self.table.sql(self.triggers)
         both = {"listen": "true", "max_staleness": f"{MAX_STALENESS_S * 1000:.0f}ms", "ttl": "1h", "absent_ttl": "1h",
                 "timeout": timeout}
-        started = start(server__threads=1, **self.table.section("s", **both, **strings), **self.table.section(
+        started = start_all(server__threads=1, **self.table.section("s", **both, **strings), **self.table.section(
             "h", **both, type="hash", load="SELECT value, version FROM items WHERE id = $1"))
-        self.cluster = started if isinstance(started, Cluster) else None
-        self.nodes = started.nodes if self.cluster else started
+        self.cluster = started.cluster
+        self.nodes = self.cluster.nodes if self.cluster else started
         self.changes = {name: [Change(None, 0, 0)] for name in IDS}
         self.reads, self.errors, self.problems = collections.defaultdict(list), [], []
         self.rounds = [(0, None)] * len(self.nodes)  # The start and the replies of each reader's last round.
@@ -188,9 +176,9 @@ def delay_of_change_during_load(site, first, second, name):
     return delay_s
 
 
-@on(slow=(in_memory,), long=(durable, clustered, sharded, cache_mode))
-def test_every_kind_of_change_is_seen(scene, start, is_timed):
-    site = Site(scene, start, "30s")
+@on(slow=(in_memory,), long=(with_a_wal, replicated, sharded_on_four, cache_mode), **NO_SYNC)
+def test_every_kind_of_change_is_seen(scene, start_all, is_timed):
+    site = Site(scene, start_all, "30s")
     with site.nodes[0].wire() as first, site.nodes[-1].wire() as second:
         delays = [[delay_of_change_during_load(site, first, second, f"slow{i}") for i in range(5)],
                   *([delay_of_change(site, wire, words) for wire in 3 * (first, second)] for _, words in READS[:2])]
@@ -300,25 +288,25 @@ def run_gaps(site, gaps):
             site.converge()
 
 
-@on(slow=(clustered,), long=(in_memory, durable, sharded, cache_mode))
+@on(slow=(replicated,), long=(in_memory, with_a_wal, sharded_on_four, cache_mode), **NO_SYNC)
 @pytest.mark.elections("500ms")
-def test_rows_change_during_gaps(scene, start):
-    site = Site(scene, start, "1s")
+def test_rows_change_during_gaps(scene, start_all):
+    site = Site(scene, start_all, "1s")
     run_gaps(site, [terminate_listeners, stop_listeners, disable_triggers, restart_database,
                     *([kill_leader] if site.cluster else [])])
 
 
-@on(long=(clustered, sharded, cache_mode))
+@on(long=(replicated, sharded_on_four, cache_mode), **NO_SYNC)
 @pytest.mark.elections("500ms")
 @pytest.mark.timeout(600)
-def test_rows_change_while_nodes_fail(scene, start):
-    run_gaps(Site(scene, start, "1s"), 3 * [pause_leader, transfer_leadership, kill_leader, stop_listeners,
-                                            pause_leader, restart_nodes])
+def test_rows_change_while_nodes_fail(scene, start_all):
+    run_gaps(Site(scene, start_all, "1s"), 3 * [pause_leader, transfer_leadership, kill_leader, stop_listeners,
+                                                pause_leader, restart_nodes])
 
 
-@on(slow=(in_memory,), long=(durable, clustered, sharded, cache_mode))
-def test_without_notifications(scene, start):
-    site = Site(scene, start, "30s", stale_for="1h")
+@on(slow=(in_memory,), long=(with_a_wal, replicated, sharded_on_four, cache_mode), **NO_SYNC)
+def test_without_notifications(scene, start_all):
+    site = Site(scene, start_all, "30s", stale_for="1h")
     site.change()
     with site.reading(), contextlib.contextmanager(stop_listeners)(site), site.tracking("s:a"):
         pass  # A client-side cache has no bound of its own, so the loss itself invalidates it.
@@ -338,9 +326,9 @@ def test_without_notifications(scene, start):
         until(lambda: "fails to listen" not in doctor.report(site.nodes[0]), "the finding to end")
 
 
-@on(long=(clustered,))
-def test_a_quiet_transfer_and_the_restart_of_a_follower_keep_the_rows(scene, start):
-    site = Site(scene, start, "30s")
+@on(long=(replicated,), **NO_SYNC)
+def test_a_quiet_transfer_and_the_restart_of_a_follower_keep_the_rows(scene, start_all):
+    site = Site(scene, start_all, "30s")
     site.change()
 
     def n_loads_after(step):

@@ -4,11 +4,13 @@ import subprocess
 
 import pytest
 
-from kit import kinds, where
+from kit import where
+from kit.durable import NO_SYNC
+from kit.modes import cache_mode, in_memory, on, replicated, sharded_on_four, with_a_wal
 from kit.row_service import RowService
 from kit.settings import ask
 from kit.settle import settle
-from kit.source_table import Table, cache_mode, clustered, durable, in_memory, sharded, total
+from kit.source_table import Table, total
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -235,14 +237,14 @@ def an_outage_is_an_error(table, nodes):
 @pytest.mark.slow
 @pytest.mark.elections
 @pytest.mark.timeout(180)
-@kinds.on(in_memory, durable, clustered, long=[sharded, cache_mode])
-def test_reads(scene, start):
+@on(in_memory, with_a_wal, replicated, long=[sharded_on_four, cache_mode], **NO_SYNC)
+def test_reads(scene, start_all):
     """All checks share the servers, because starting them takes most of the time."""
     table = Table(scene)
-    nodes = start(**table.section(), **table.section("r", ttl="1h", refresh_after="200ms"),
-                  **table.section("s", ttl="1s", stale_for="1h"), **table.section("v", prefix="h:{id}:value"),
-                  **table.section("h", prefix="h:{id}", type="hash",
-                                  load="SELECT id, value, NULL AS empty FROM items WHERE id = $1"))
+    nodes = start_all(**table.section(), **table.section("r", ttl="1h", refresh_after="200ms"),
+                      **table.section("s", ttl="1s", stale_for="1h"), **table.section("v", prefix="h:{id}:value"),
+                      **table.section("h", prefix="h:{id}", type="hash",
+                                      load="SELECT id, value, NULL AS empty FROM items WHERE id = $1"))
     for check in (commands_see_the_rows, order_is_kept, a_transaction_runs_once, misses_share_one_load,
                   a_slow_load_overwrites_nothing, a_transaction_invalidates, restore_sees_the_row,
                   a_removal_ends_with_its_script, a_copied_value_keeps_its_age, a_miss_is_tracked_on_request,
@@ -257,7 +259,7 @@ def test_reads(scene, start):
 @pytest.mark.timeout(180)
 def test_pipelines_and_divided_transactions_on_a_follower(scene):
     table = Table(scene, **{str(i): i for i in range(8)})
-    nodes = clustered(scene, cluster__groups=4, cluster__exec_by_group="true", **table.section())
+    nodes = replicated.start_all(scene, **NO_SYNC, cluster__groups=4, cluster__exec_by_group="true", **table.section())
     wire, other = nodes[0].wire(), nodes[-1].wire()
     for i in range(200):
         pipeline(wire, "MULTI", *(f"GET t:{k}" for k in range(8)))

@@ -7,7 +7,7 @@ import pytest
 from kit.cache_cluster import pipeline
 from kit.cluster import Cluster, lead
 from kit.durable import Durable
-from kit.settings import ask, cached, reload
+from kit.settings import ask, lockable_cache, reload
 from kit.settle import settle
 from kit.source_table import Table, total
 from kit.until import until
@@ -186,7 +186,7 @@ def test_an_owner_without_the_section_refuses_forwarded_commands(scene):
 
 def test_config_set_changes_a_source_in_cache_mode(scene):
     table = Table(scene, a="row")
-    cluster = cached(scene, **table.section()).start_all()
+    cluster = lockable_cache.cluster(scene, **table.section()).start_all()
     assert ask(cluster.nodes[0], "CONFIG", "SET", "source.t.prefix", "u:", "source.t.ttl", "1h") == "OK"
     assert [ask(node, "GET", key) for node in cluster.nodes for key in ("t:a", "u:a")] == [None, b"row"] * 3
     assert ask(cluster.nodes[1], "TTL", "u:a") > 3000

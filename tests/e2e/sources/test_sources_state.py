@@ -5,15 +5,15 @@ import subprocess
 
 import pytest
 
-from kit import kinds
 from kit.cache_cluster import pipeline
 from kit.cluster import Cluster, lead
-from kit.durable import Durable, ask_all
+from kit.durable import NO_SYNC, Durable, ask_all
+from kit.modes import cache_mode, in_memory, on, replicated, with_a_wal
 from kit.row_service import RowService
 from kit.settings import ask
 from kit.settle import settle
 from kit.source_plugin import dead_letters
-from kit.source_table import cache_mode, clustered, durable, in_memory, total
+from kit.source_table import total
 from kit.until import until
 from kit.wire import Refused
 
@@ -40,9 +40,9 @@ def fill_cache(node):
     assert total([node], "evicted_keys") > before
 
 
-@kinds.on(in_memory, slow=[clustered], long=[cache_mode])
-def test_no_command_reaches_the_state(scene, start):
-    nodes = start(**RowService(scene).section())
+@on(in_memory, slow=[replicated], long=[cache_mode], **NO_SYNC)
+def test_no_command_reaches_the_state(scene, start_all):
+    nodes = start_all(**RowService(scene).section())
     assert_unreachable(nodes[0])
     for node in nodes:
         assert ask(node, "CONFIG", "SET", "notify-keyspace-events", "Kn") == "OK"
@@ -53,7 +53,7 @@ def test_no_command_reaches_the_state(scene, start):
 
 
 def test_tracking_does_not_reveal_the_state(scene):
-    node = in_memory(scene, **RowService(scene).section())[0]
+    node = scene.node(**RowService(scene).section())
     with node.wire() as wire:
         wire.ask("HELLO", 3)
         assert wire.ask("CLIENT", "TRACKING", "ON", "BCAST") == "OK"
@@ -136,8 +136,8 @@ def test_a_node_without_state_forwards_no_command_to_it(scene):
 
 def test_a_full_stream_refuses_writes(scene):
     service = RowService(scene)
-    [node] = durable(scene, storage__max_memory="8MiB", **service.section(write="behind"),
-                     **service.section("u", write="behind"))
+    node = with_a_wal.start(scene, **NO_SYNC, storage__max_memory="8MiB", **service.section(write="behind"),
+                            **service.section("u", write="behind"))
     acknowledged = []
 
     def is_refused():
@@ -162,7 +162,7 @@ def test_a_full_stream_refuses_writes(scene):
 
 
 def test_the_limit_of_the_state_follows_that_of_the_node(scene):
-    [node] = durable(scene, storage__max_memory="1GiB", **RowService(scene).section(write="behind"))
+    node = with_a_wal.start(scene, **NO_SYNC, storage__max_memory="1GiB", **RowService(scene).section(write="behind"))
     name = "database.15.max_memory"
     assert ask(node, "SET", "t:rejected", -1) == "OK"
     until(lambda: dead_letters(node.wire()), "the dead letter")
@@ -174,7 +174,7 @@ def test_the_limit_of_the_state_follows_that_of_the_node(scene):
 
 def test_a_shutdown_drains_the_backlog(scene):
     service = RowService(scene)
-    [node] = durable(scene, source__drain="60s", **service.section(write="behind", batch_max=4))
+    node = with_a_wal.start(scene, **NO_SYNC, source__drain="60s", **service.section(write="behind", batch_max=4))
     service.hold("0")
     assert ask(node, "MSET", *(word for i in range(100) for word in (f"t:{i}", 1))) == "OK"
     service.await_request("PUT", "0")
@@ -257,8 +257,8 @@ def test_only_a_restart_of_all_members_drops_the_rows(scene):
 
 def test_no_command_turns_an_invalidation_or_an_expiry_into_a_row(scene):
     service = RowService(scene, n="41")
-    [node] = durable(scene, **service.section(write="behind"),
-                     **service.section("d", write="behind", delete_rows="true"))
+    node = with_a_wal.start(scene, **NO_SYNC, **service.section(write="behind"),
+                            **service.section("d", write="behind", delete_rows="true"))
     dump = pipeline(node, [("SET", "timed", 1, "EX", 100), ("DUMP", "timed")])[1]
     for lines, why in ((["MULTI", "SET plain 1", "DEL t:n", "INCR t:n", "EXEC"], "that it has removed"),
                        (["MULTI", "EXPIRE t:n 0", "SETNX t:n 1", "EXEC"], "that it has removed"),

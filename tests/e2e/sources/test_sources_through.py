@@ -6,13 +6,14 @@ import time
 
 import pytest
 
-from kit import kinds
 from kit.cache_cluster import pipeline
+from kit.durable import NO_SYNC
+from kit.modes import on, replicated, sharded_on_four, with_a_wal
 from kit.row_service import RowService
 from kit.settings import ask
 from kit.settle import settle
 from kit.source_plugin import dead_letters
-from kit.source_table import clustered, durable, sharded, total
+from kit.source_table import total
 from kit.until import until
 from kit.wire import command
 
@@ -142,11 +143,11 @@ def a_failed_write_ends(service, nodes):
 @pytest.mark.slow
 @pytest.mark.elections
 @pytest.mark.timeout(120)
-@kinds.on(durable, clustered, long=[sharded])
-def test_outcomes(scene, start):
+@on(with_a_wal, replicated, long=[sharded_on_four], **NO_SYNC)
+def test_outcomes(scene, start_all):
     service = RowService(scene)
-    nodes = start(**service.section(write="through", delete_rows="true"), **service.section("b", write="behind"),
-                  **service.section("q", write="through", delete_rows="true", timeout="2s"))
+    nodes = start_all(**service.section(write="through", delete_rows="true"), **service.section("b", write="behind"),
+                      **service.section("q", write="through", delete_rows="true", timeout="2s"))
     for check in (nothing_builds_on_a_rejected_value, every_form_of_write_gets_its_reply, a_write_changes_only_its_row,
                   events_follow_the_database, a_pipeline_sees_the_write_of_its_script,
                   no_row_is_derived_from_a_row_in_flight, watch_notices_a_new_row_that_is_not_cached,
@@ -158,7 +159,7 @@ def test_outcomes(scene, start):
 def test_a_slow_row_delays_no_other(scene):
     """Both threads are busy while the third slow row and the other writes arrive, so these share one batch."""
     service = RowService(scene)
-    [node] = durable(scene, **service.section(write="through"))
+    node = with_a_wal.start(scene, **NO_SYNC, **service.section(write="through"))
     service.hold("slow0", "slow1", "slow2")
     slow = []
     for name in ("slow0", "slow1"):
@@ -177,7 +178,7 @@ def test_a_slow_row_delays_no_other(scene):
 @pytest.mark.races
 def test_failing_rows_harm_no_other(scene):
     service = RowService(scene, **{str(i): "row" for i in range(3)})
-    [node] = durable(scene, **service.section(write="behind"))
+    node = with_a_wal.start(scene, **NO_SYNC, **service.section(write="behind"))
     for i, status in enumerate((403, 500, 503)):
         service.statuses.update({(method, f"x{status}-{k}"): status for k in range(12) for method in ("GET", "PUT")})
         assert all(ask(node, "GET", f"t:x{status}-{k}").startswith("IOERR") for k in range(6))
@@ -196,7 +197,7 @@ def test_failing_rows_harm_no_other(scene):
 def test_retries_return_to_large_batches(scene):
     """Each write has failed alone, which proves nothing about the rows once the database is back."""
     service = RowService(scene)
-    [node] = durable(scene, **service.section(write="behind", timeout="2s"))
+    node = with_a_wal.start(scene, **NO_SYNC, **service.section(write="behind", timeout="2s"))
     service.statuses["PUT"] = 503
     for i in range(40):
         assert ask(node, "SET", f"t:{i}", 1) == "OK"
@@ -212,7 +213,8 @@ def test_retries_return_to_large_batches(scene):
 @pytest.mark.elections
 def test_the_reply_follows_the_invalidation_of_client_caches(scene):
     service = RowService(scene, a="old")
-    remote, follower, leader = clustered(scene, tracking__lease="30s", **service.section(write="through"))
+    remote, follower, leader = replicated.start_all(scene, **NO_SYNC, tracking__lease="30s",
+                                                    **service.section(write="through"))
     assert ask(remote, "MGET", "t:a") == [b"old"]
     settle(remote, follower, leader)
     reader = remote.wire()

@@ -4,12 +4,12 @@ import threading
 
 import pytest
 
-from kit import kinds
 from kit.cluster import NOT_DONE, Cluster
-from kit.durable import Durable
+from kit.durable import NO_SYNC, Durable
+from kit.modes import on, replicated, sharded_on_four, with_a_wal
 from kit.settle import settle
 from kit.source_plugin import dead_letters
-from kit.source_table import Table, clustered, durable, sharded, total
+from kit.source_table import Table, total
 from kit.until import until
 from kit.wire import Closed, Refused
 
@@ -80,12 +80,12 @@ def an_outage_loses_nothing(table, nodes):
 
 
 @pytest.mark.timeout(180)
-@kinds.on(durable, clustered, long=[sharded])
-def test_writes(scene, start):
+@on(with_a_wal, replicated, long=[sharded_on_four], **NO_SYNC)
+def test_writes(scene, start_all):
     table = Table(scene)
-    nodes = start(storage__max_memory="8MiB", eviction__policy="fifo",
-                  **table.section(write="behind", backlog_max="100KiB"),
-                  **table.section("d", write="through", delete_rows="true"))
+    nodes = start_all(storage__max_memory="8MiB", eviction__policy="fifo",
+                      **table.section(write="behind", backlog_max="100KiB"),
+                      **table.section("d", write="through", delete_rows="true"))
     for check in (every_write_is_stored, only_an_enabled_del_deletes, write_through_waits, an_outage_loses_nothing):
         check(table, nodes)
     nodes[0].stop()

@@ -5,14 +5,13 @@ import pytest
 
 from kit.audit_log import lines, said, wait_for
 from kit.cache_cluster import balanced, pipeline
+from kit.modes import on, replicated, replicated_in_groups
 from kit.pki import Authority
 from kit.cluster import Cluster, lead
 from kit.loomctl import answering, ctl, declined, rows, tool
-from kit.settings import POLICY, Files, ask, cached, policy, sharded, values
+from kit.settings import POLICY, Files, ask, lockable_cache, policy, values
 from kit.until import until
 
-MODES = pytest.mark.parametrize("make", [Cluster, pytest.param(sharded, marks=pytest.mark.slow), cached],
-                                ids=["replicated", "sharded", "cache"])
 CLIENTS, MEMORY = "server.max_clients", "storage.max_memory"
 
 
@@ -72,9 +71,9 @@ def test_the_result_waits_for_a_new_discovery_plugin(scene):
 
 
 @pytest.mark.needs_wal
-@MODES
-def test_each_member_has_its_own_result(scene, make):
-    cluster = make(scene)
+@on(replicated, lockable_cache, slow=[replicated_in_groups])
+def test_each_member_has_its_own_result(scene, mode):
+    cluster = mode.cluster(scene)
     files = Files(cluster, *[clients(100)] * 3).start_all()
     first = cluster.nodes[0]
     for i, text in enumerate((clients(101), clients(102) + "backlog = 99\n", clients("many"))):
@@ -192,7 +191,7 @@ def test_a_lower_limit_at_a_follower_needs_confirmation(scene):
 
 
 def test_in_cache_mode_only_the_changed_members_evict(scene):
-    cluster = cached(scene, storage__max_memory="64MiB").start_all()
+    cluster = lockable_cache.cluster(scene, storage__max_memory="64MiB").start_all()
     balanced(cluster)
     port = cluster.ports[1]
     assert "other members keep their values" in tool("config", "set", MEMORY, "48MiB", port=port)
