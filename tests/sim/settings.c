@@ -46,9 +46,10 @@ static bool is_removed(const struct sim_node *node)
 
 static void check_use(struct sim_node *node)
 {
-    const char *use = count_entries(node) > node->n_entries                                ? "stores entries"
-                      : cluster_is_formed(node->cluster) && !node->cluster->is_unconfirmed ? "serves clients"
-                                                                                           : NULL;
+    const char *use = count_entries(node) > node->n_entries ? "stores entries"
+                      : cluster_is_formed(node->cluster) && !node->cluster->membership->is_unconfirmed
+                          ? "serves clients"
+                          : NULL;
 
     DATA_GROUPS_EACH (i, node->wal_node)
         if (node->wal_node->groups[i].member != NULL && member_leads(&node->wal_node->groups[i])) use = "leads a group";
@@ -70,7 +71,7 @@ void settings_turn(struct sim_node *node)
     memcpy(sim->removed_at_ok, node->cluster->members->removed, sizeof sim->removed_at_ok);
     /* A record that is only in memory would now be lost. */
     for (struct sim_node *other = sim->nodes; other < sim->nodes + sim->setup.n_nodes; other++)
-        if (other->up && (other->cluster->record.secured_id != sim->settings.ok_id || sim_below(sim, 100) == 0))
+        if (other->up && (other->cluster->groups->record.secured_id != sim->settings.ok_id || sim_below(sim, 100) == 0))
             sim_at(sim, 1, (struct sim_event){.kind = EVENT_KILL, .node = other->index, .life = other->life});
 }
 

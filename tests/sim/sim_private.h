@@ -3,7 +3,7 @@
 #define TESTS_SIM_SIM_PRIVATE_H
 
 #include "core/base/random.h"
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/node/node_layer.h"
 #include "tests/kit/disk_sim.h"
 #include "tests/kit/lin.h"
 #include "tests/kit/settings_sim.h"

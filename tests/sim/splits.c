@@ -151,7 +151,8 @@ static void check_ranges(struct sim_node *node)
         for (uint32_t k = g->first_partition; k < g->first_partition + g->n_partitions; k++)
             if (group_of_partition(w, k) != g || (store_partition(w->store, k)->log != &g->log && !g->worker.is_active))
                 sim_wrong(node->sim, "group %u: another group of %s has its partition %u", i, node->name, k);
-        if (g->n_partitions == 0 && (raft_term(g->raft) != 0 || node->cluster->installs->receiving[i] != NULL))
+        if (g->n_partitions == 0 &&
+            (raft_term(g->raft) != 0 || node->cluster->snapshots->installs->receiving[i] != NULL))
             sim_wrong(node->sim, "group %u: %s takes part while a wider group has its slots", i, node->name);
     }
     if (n_held != store_n_partitions(w->store))

@@ -33,8 +33,8 @@ static bool can_spread(const struct members *m, uint32_t n_voters)
 static void check_voters_of(struct sim_node *node, uint32_t group, const struct report *report)
 {
     const struct cluster *c = node->cluster;
-    bool is_spread =
-        report->done && c->reconciler->placed_epoch == c->members->epoch && can_spread(c->members, report->n_voters);
+    bool is_spread = report->done && c->membership->reconciler->placed_epoch == c->members->epoch &&
+                     can_spread(c->members, report->n_voters);
     uint32_t n_in_zone[26] = {0};
 
     for (uint32_t i = 0; i < report->n_voters; i++) {
@@ -51,7 +51,7 @@ void zones_check(struct sim_node *node)
 {
     if (node->sim->setup.n_zones + node->sim->setup.n_readers == 0) return;
     for (uint32_t i = 0; i < wal_node_n_ids(node->wal_node); i++)
-        check_voters_of(node, i, &node->cluster->reconciler->changes[i].report);
+        check_voters_of(node, i, &node->cluster->membership->reconciler->changes[i].report);
 }
 
 void zones_lose_one(struct sim *sim)

@@ -13,7 +13,7 @@ struct link {
     uint32_t n_withdrawals[N_NODES];
 };
 
-static bool is_withdrawn(const struct node *node) { return node->cluster->fitness.own.is_withdrawn; }
+static bool is_withdrawn(const struct node *node) { return node->cluster->membership->fitness.own.is_withdrawn; }
 
 static void watch_nodes(struct link *link, uint64_t duration_ms)
 {

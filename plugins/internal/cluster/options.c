@@ -8,6 +8,7 @@
 #include "core/plugin/bundled.h"
 #include "core/server/server.h"
 #include "plugins/internal/cluster/clustering.h"
+#include "plugins/internal/cluster/forwarding/reach.h"
 #include "plugins/internal/cluster/settings/settings.h"
 #include "plugins/internal/tls/api.h"
 #include "plugins/internal/wal/options.h"

@@ -5,6 +5,7 @@
 #include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/commands/topology.h"
+#include "plugins/internal/cluster/group/group_layer.h"
 #include "plugins/internal/cluster/settings/settings.h"
 #include "plugins/internal/wal/state/node.h"
 

@@ -6,7 +6,7 @@
 #include "core/base/pack.h"
 #include "core/server/conn_requests.h"
 #include "plugins/internal/cluster/clustering.h"
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/node/node_layer.h"
 
 #define OPEN_MAX 256u       /* The maximum number of surveys that wait for answers. */
 #define QUESTIONS_MAX 1024u /* The maximum number of received questions that wait for a thread. */

@@ -92,7 +92,7 @@ static bool reaches_all(struct cache_mode *cache, uint64_t now_ms, char *awaited
     const struct cluster_target *target = targets_first_absent(cache->cluster, is_alive);
     const char *voter = missing_voter(cache, now_ms);
 
-    if (cache->cluster->discovered == NULL)
+    if (cache->cluster->membership->discovered == NULL)
         snprintf(awaited, capacity, "the first result of discovery");
     else if (target != NULL)
         snprintf(awaited, capacity, "%.36s (%.40s), which discovery lists", target->name,
@@ -110,7 +110,7 @@ static bool all_agree(const struct cache_mode *cache, uint64_t now_ms, char *awa
             has_agreed(cache, i, CACHE_STARTED | CACHE_REACHES_ALL, now_ms))
             continue;
         snprintf(awaited, capacity, "%.48s, which is starting or waits for another node",
-                 cache->cluster->peers[i].name);
+                 cache->cluster->transport->peers[i].name);
         return false;
     }
     return true;
@@ -193,7 +193,8 @@ void cache_update_eligibility(struct cache_mode *cache, uint64_t now_ms)
     for (uint32_t i = 0; i < CACHE_SELF; i++)
         is_unlisted |= cache->nodes[i].omits_us && cache_node_has(cache, i, 0, now_ms);
     set_own_flag(cache, CACHE_UNLISTED, is_unlisted);
-    set_own_flag(cache, CACHE_MISCONFIGURED, LOAD_RELAXED(cache->cluster->record.has_failed));
+    set_own_flag(cache, CACHE_MISCONFIGURED,
+                 LOAD_RELAXED(cache->cluster->groups->record.has_failed));
     set_own_flag(cache, CACHE_STARTED, has_no_grants || (self->flags & CACHE_ADMITTED));
     if (!(self->flags & CACHE_ADMITTED) && has_majority(cache, true, now_ms))
         admit_self(cache, now_ms);

@@ -50,7 +50,7 @@ int cache_attach(struct cache_mode *cache, const struct cluster_settings *settin
     cache->sequencer.part_done = sequencer_replicated.part_done;
     cache->wal_node->sequencer = &cache->sequencer;
     cache->cluster->cache = cache;
-    cache->cluster->view_ops = &cache_view_ops;
+    cache->cluster->membership->view_ops = &cache_view_ops;
     cache->lease_ms = settings->cache_lease_ms;
     self->id = cache->wal_node->self;
     while (self->process == 0) random_entropy(&self->process, sizeof self->process);
@@ -109,7 +109,7 @@ static void update_leases(struct cache_mode *cache, uint64_t now_ms)
 static void suspect_silent_peers(struct cache_mode *cache, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < cluster_n_peers(cache->cluster); i++)
-        STORE_RELAXED(cache->cluster->peers[i].suspected,
+        STORE_RELAXED(cache->cluster->transport->peers[i].suspected,
                       now_ms >= cache->nodes[i].received_ms + cache->lease_ms / 2);
 }
 
@@ -150,12 +150,12 @@ uint64_t cache_run_once(struct cluster *c, uint64_t now_ms)
     STORE_RELAXED(c->now_ms, now_ms);
     if (version != cache->announced_metadata) cache_announce_soon(cache);
     cache->announced_metadata = version;
-    uint64_t record_id = LOAD_ACQUIRE(c->record.applied_id);
+    uint64_t record_id = LOAD_ACQUIRE(c->groups->record.applied_id);
 
     if (record_id != cache->announced_record_id) cache_announce_soon(cache);
     cache->announced_record_id = record_id;
     if (cache->table.n_voters > 0 && record_id == settings_record_id(&cache->table.record))
-        STORE_RELEASE(c->record.is_awaited, false);
+        STORE_RELEASE(c->groups->record.is_awaited, false);
     if (now_ms >= cache->next_tick_ms ||
         (now_ms >= cache->next_heartbeat_ms && now_ms > cache->ran_ms))
         run_cache_timers(cache, now_ms);
@@ -163,7 +163,7 @@ uint64_t cache_run_once(struct cluster *c, uint64_t now_ms)
     bool retries = any_queue_retries(cache) || LOAD_RELAXED(cache->needs_clearing);
     uint64_t next_ms = cache->next_tick_ms;
 
-    if (__atomic_exchange_n(&c->fenced, false, __ATOMIC_SEQ_CST) ||
+    if (__atomic_exchange_n(&c->forwarding->fenced, false, __ATOMIC_SEQ_CST) ||
         (retries && now_ms >= cache->next_retry_ms)) {
         cache->next_retry_ms = now_ms + CACHE_RETRY_MS;
         cache_wake_queues(cache);
@@ -177,8 +177,8 @@ uint64_t cache_run_once(struct cluster *c, uint64_t now_ms)
 static bool awaits_commands(const struct cache_mode *cache, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < cluster_n_peers(cache->cluster); i++)
-        if (peer_is_linked(&cache->cluster->peers[i]) && cache_node_has(cache, i, 0, now_ms) &&
-            !cache->nodes[i].has_drained)
+        if (peer_is_linked(&cache->cluster->transport->peers[i]) &&
+            cache_node_has(cache, i, 0, now_ms) && !cache->nodes[i].has_drained)
             return now_ms < cache->stopped_ms + cache->lease_ms;
     return false;
 }
@@ -257,7 +257,7 @@ int cache_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t channe
                 struct loom_slice payload, uint64_t now_ms, struct error *error)
 {
     struct cache_mode *cache = cache_of(c);
-    struct peer *peer = &c->peers[index];
+    struct peer *peer = &c->transport->peers[index];
     struct unpack u = unpack_of(payload);
     uint32_t n_queues = cache->wal_node->n_queues;
     uint32_t thread =

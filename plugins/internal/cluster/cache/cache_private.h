@@ -9,12 +9,12 @@
 
 #include "core/command/unit.h"
 #include "plugins/internal/cluster/cache/cache.h"
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/node/node_layer.h"
 #include "plugins/internal/wal/state/delivery.h"
 
 #define CACHE_GROUPS_MAX STORE_PARTITIONS_MAX
 #define CACHE_LEASES_MAX (CACHE_GROUPS_MAX + 1)
-/* cache->nodes has the indexes of cluster->peers, and one more element for this node. */
+/* cache->nodes has the indexes of cluster->transport->peers, and one more element for this node. */
 #define CACHE_SELF CLUSTER_NODES_MAX
 #define CACHE_NODES (CLUSTER_NODES_MAX + 1)
 #define CACHE_STALLED_MS 100u /* A thread or a batch without progress for this long is stalled. */
@@ -247,7 +247,7 @@ struct cache_mode {
     uint64_t granted_term, term;
     uint64_t voters_sequence;   /* The first heartbeat with the current voters. */
     uint32_t n_expected;        /* Lost voters are not removed below this number. */
-    struct cluster_scale scale; /* A copy of cluster->scale. */
+    struct cluster_scale scale; /* A copy of cluster->membership->scale. */
     uint64_t started_ms, ran_ms, next_tick_ms, next_log_ms;
     uint64_t disagreed_ms; /* The last time at which the nodes were not ready to form a cluster. */
     uint64_t resumed_ms;   /* The last time at which this thread continued after a pause. */
@@ -300,7 +300,7 @@ void cache_wake_queues(struct cache_mode *cache);
 /* cache_grant() answers a heartbeat, which may be this node's own. */
 void cache_grant(struct cache_mode *cache, const struct cache_heartbeat *h, uint64_t now_ms,
                  struct cache_grants *ret);
-/* cache_secure_record() sets cluster->record.secured_id. */
+/* cache_secure_record() sets cluster->groups->record.secured_id. */
 void cache_secure_record(struct cache_mode *cache, uint64_t now_ms);
 void cache_count_grants(struct cache_mode *cache, uint32_t node, const struct cache_grants *grants,
                         uint64_t now_ms);

@@ -21,7 +21,7 @@ static void describe_member_node(const struct cache_mode *cache, uint32_t node,
                                  struct cache_member *ret)
 {
     const struct cluster *c = cache->cluster;
-    const struct peer *peer = node != CACHE_SELF ? &c->peers[node] : NULL;
+    const struct peer *peer = node != CACHE_SELF ? &c->transport->peers[node] : NULL;
 
     *ret = (struct cache_member){
         .id = cache->nodes[node].id, .is_voter = ret->is_voter, .is_suspended = ret->is_suspended};
@@ -385,7 +385,7 @@ void cache_form(struct cache_mode *cache, bool is_forced, uint64_t now_ms)
     random_entropy(draft->cluster_id, sizeof draft->cluster_id);
     pthread_mutex_lock(&cache->cluster->lock);
     draft->record =
-        cache->table.n_voters > 0 ? cache->table.record : cache->cluster->record.applied;
+        cache->table.n_voters > 0 ? cache->table.record : cache->cluster->groups->record.applied;
     pthread_mutex_unlock(&cache->cluster->lock);
     describe_member_node(cache, CACHE_SELF, &draft->members[draft->n_members++]);
     list_members(cache, now_ms);
@@ -428,7 +428,8 @@ static bool has_better_candidate(const struct cache_mode *cache,
                                  uint64_t now_ms)
 {
     for (uint32_t i = 0; i < cluster_n_peers(cache->cluster); i++)
-        if (is_candidate(cache, i, now_ms) && is_better(cache->cluster, &cache->cluster->peers[i]))
+        if (is_candidate(cache, i, now_ms) &&
+            is_better(cache->cluster, &cache->cluster->transport->peers[i]))
             return true;
     return false;
 }

@@ -159,7 +159,7 @@ static void send_batches(struct cache_queue *q, struct peer *peer, struct group_
         q->streams[i].retry_ms = now_ms + CACHE_RETRY_MS;
     }
     if (!is_sent) return;
-    __atomic_fetch_add(&q->cache->cluster->n_forwards, n_requests, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&q->cache->cluster->forwarding->n_forwards, n_requests, __ATOMIC_RELAXED);
     __atomic_fetch_add(&peer->n_forwarded, n_requests, __ATOMIC_RELAXED);
 }
 
@@ -170,7 +170,7 @@ void cache_forward(struct cache_queue *q, struct group_set *groups, uint64_t now
 
     if (i >= q->cache->n_groups) return;
     for (; i < q->cache->n_groups; i = group_set_next(groups, 0))
-        send_batches(q, &c->peers[q->routes[i].node], groups, now_ms);
+        send_batches(q, &c->transport->peers[q->routes[i].node], groups, now_ms);
     cluster_wake(c);
 }
 
@@ -279,7 +279,7 @@ static void recall_batch(struct cache_queue *q, uint32_t group)
 
         if (may_change_data(t)) {
             n_writes[t->client % CLIENT_SLOTS]--;
-            __atomic_fetch_add(&q->cache->cluster->n_uncertain, 1, __ATOMIC_RELAXED);
+            __atomic_fetch_add(&q->cache->cluster->forwarding->n_uncertain, 1, __ATOMIC_RELAXED);
             request_fail(q->queue, t,
                          "UNCERTAIN the connection to the owner of the key was lost: this command "
                          "may or may not have been executed");
@@ -297,7 +297,7 @@ void cache_recall(struct cache_queue *q)
     uint32_t n = q->cache->n_groups;
 
     for (uint32_t i = group_set_next(&q->sent, 0); i < n; i = group_set_next(&q->sent, i + 1)) {
-        const struct peer *peer = &q->cache->cluster->peers[q->streams[i].peer];
+        const struct peer *peer = &q->cache->cluster->transport->peers[q->streams[i].peer];
 
         if (!peer_is_linked(peer) ||
             LOAD_RELAXED(peer->connection_id) != q->streams[i].connection_id)
@@ -493,7 +493,7 @@ static void drop_connection(struct cache_queue *q, uint32_t peer)
 static void send_results(struct cache_queue *q, const struct cache_message *to,
                          struct loom_slice bytes)
 {
-    struct peer *peer = &q->cache->cluster->peers[to->peer];
+    struct peer *peer = &q->cache->cluster->transport->peers[to->peer];
     uint16_t channel = (uint16_t)(to->channel - LINK_CHANNEL_FORWARD + LINK_CHANNEL_REPLY);
 
     if (LOAD_RELAXED(peer->connection_id) != to->connection_id || !peer_is_linked(peer)) return;
@@ -523,7 +523,7 @@ void cache_send_held(struct cache_queue *q)
     const struct fence *fence = store_fence(q->queue->wal_node->store);
 
     /* The flag is set before the check, so that this thread is woken when the fence advances. */
-    if (q->held != NULL) STORE_SEQ_CST(q->cache->cluster->fenced, true);
+    if (q->held != NULL) STORE_SEQ_CST(q->cache->cluster->forwarding->fenced, true);
     for (struct cache_message **at = &q->held, *held; (held = *at) != NULL;) {
         if (fence_holds(fence, held->wait_id)) {
             at = &held->next;
@@ -564,7 +564,7 @@ void cache_refuse(struct cache_queue *q, const struct cache_message *message, co
 
 void cache_serve(struct cache_queue *q, const struct cache_message *message)
 {
-    const struct peer *peer = &q->cache->cluster->peers[message->peer];
+    const struct peer *peer = &q->cache->cluster->transport->peers[message->peer];
     struct unpack u = unpack_of(slice_of(message->at, message->bytes));
     struct intake t = {.q = q, .peer_id = LOAD_RELAXED(peer->id)};
     uint64_t now_ms = clock_boot_ms();

@@ -132,7 +132,7 @@ static void send_heartbeat(struct cache_mode *cache, const struct cache_heartbea
     for (uint32_t i = 0; i < cluster_n_peers(cache->cluster); i++) {
         if (!cache->nodes[i].is_due) continue;
         cache->nodes[i].is_due = false;
-        peer_send_control(&cache->cluster->peers[i], LINK_GOSSIP, packed(&p));
+        peer_send_control(&cache->cluster->transport->peers[i], LINK_GOSSIP, packed(&p));
     }
     cache->owes_heartbeat = false;
 }
@@ -191,11 +191,12 @@ static void record_sender(struct cache_mode *cache, const struct peer *peer,
     node->flags = flags;
     STORE_RELAXED(node->busy, h->busy);
     if (h->busy != 0) cache_wake_queues(cache);
-    STORE_SEQ_CST(cache->cluster->peers[peer->index].stopping, (h->flags & CACHE_STOPPING) != 0);
+    STORE_SEQ_CST(cache->cluster->transport->peers[peer->index].stopping,
+                  (h->flags & CACHE_STOPPING) != 0);
     node->is_voter = member != NULL && member->is_voter;
     STORE_RELAXED(node->received_ms, now_ms);
     /* Without routes, a starting node holds its clients' commands until it has the settings. */
-    for (uint32_t i = LOAD_RELAXED(cache->cluster->record.is_awaited) ? cache->n_groups : 0;
+    for (uint32_t i = LOAD_RELAXED(cache->cluster->groups->record.is_awaited) ? cache->n_groups : 0;
          i <= cache->n_groups; i++)
         cache_set_route(cache, i, peer->index, is_own ? h->generations[i] : 0);
 }
@@ -236,7 +237,7 @@ bool cache_receive_heartbeat(struct cache_mode *cache, struct peer *peer, struct
     }
     cache_grant(cache, &h, now_ms, &grants);
     grants.omits_you =
-        cache->cluster->discovered != NULL &&
+        cache->cluster->membership->discovered != NULL &&
         !targets_include(cache->cluster, peer->id, peer->name, peer->host, peer->peer_port);
     grants.has_drained =
         (h.flags & CACHE_STOPPING) && __atomic_load_n(&node->n_batches, __ATOMIC_SEQ_CST) == 0;

@@ -15,7 +15,8 @@ static bool may_grant(const struct cache_mode *cache, const struct cache_heartbe
     uint64_t record_id = settings_record_id(&cache->table.record);
 
     if (!is_renewal && now_ms < grant->until_ms) return false;
-    if (h->record_id != record_id && LOAD_RELAXED(cache->cluster->record.secured_id) == record_id)
+    if (h->record_id != record_id &&
+        LOAD_RELAXED(cache->cluster->groups->record.secured_id) == record_id)
         return false;
     /* Successive coordinators have rising terms, so that a later table is never replaced. */
     return group < cache->n_groups || h->term > cache->granted_term ||
@@ -64,7 +65,7 @@ void cache_secure_record(struct cache_mode *cache, uint64_t now_ms)
     if (cache->table.committed_id != id) return;
     for (const struct cache_grant *g = cache->grants; g <= cache->grants + cache->n_groups; g++)
         if (now_ms < g->until_ms && g->record_id != id) return;
-    STORE_RELEASE(cache->cluster->record.secured_id, id);
+    STORE_RELEASE(cache->cluster->groups->record.secured_id, id);
 }
 
 /* ---- holding --------------------------------------------------------------------------------- */

@@ -52,7 +52,7 @@ static struct peer *owner_of(const struct cache_queue *q, uint32_t group)
     const struct cache_route *route = &q->routes[group];
 
     if (route->generation == 0 || route->node == CACHE_SELF) return NULL;
-    struct peer *peer = &q->cache->cluster->peers[route->node];
+    struct peer *peer = &q->cache->cluster->transport->peers[route->node];
 
     return peer_is_linked(peer) ? peer : NULL;
 }

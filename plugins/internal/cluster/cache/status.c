@@ -13,8 +13,9 @@ static bool is_served(struct cache_mode *cache, uint32_t group, uint64_t now_ms)
     const struct cache_route *route = &cache->routes[group];
 
     if (route->generation == 0) return false;
-    return route->node == CACHE_SELF ? cache_may_use(cache, group, now_ms)
-                                     : peer_is_linked(&cache->cluster->peers[route->node]);
+    return route->node == CACHE_SELF
+               ? cache_may_use(cache, group, now_ms)
+               : peer_is_linked(&cache->cluster->transport->peers[route->node]);
 }
 
 static void amend_view(struct cluster *c, struct cluster_view *view)

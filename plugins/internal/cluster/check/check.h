@@ -16,7 +16,8 @@
 #define PLUGINS_INTERNAL_CLUSTER_CHECK_CHECK_H
 
 #include "core/base/pack.h"
-#include "plugins/internal/cluster/node/cluster.h"
+#include "plugins/internal/cluster/base/cluster_settings.h"
+#include "plugins/internal/wal/wal_node.h"
 
 /* Number of evidence lines that are kept. Older lines are dropped. */
 #define CHECK_EVIDENCE_MAX 32u

@@ -92,5 +92,5 @@ void check_memory_poll(struct checks *all)
         return;
     all->is_unfit = true; /* It keeps no list of the keys that it drops. */
     DATA_GROUPS_EACH (i, w) give_up_keys(&all->groups[i]);
-    __atomic_store_n(&all->c->gossip_soon, 1, __ATOMIC_RELEASE);
+    __atomic_store_n(&all->c->transport->gossip_soon, 1, __ATOMIC_RELEASE);
 }

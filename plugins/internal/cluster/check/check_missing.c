@@ -124,8 +124,8 @@ uint64_t missing_poll(struct check *check, uint64_t now_ms)
     if (group->lacks_keys && LOAD_RELAXED(group->keeps_rest)) member_add_job(group, JOB_MISSING);
     if (raft_leader(group->raft) == 0) check->leaderless_ms = now_ms;
     /* An edited policy may protect the keys. Only the other nodes' files can confirm the edit. */
-    bool awaits_edit =
-        LOAD_RELAXED(check->all->c->has_pending_edit) && now_ms < check->leaderless_ms + GONE_MS;
+    bool awaits_edit = LOAD_RELAXED(check->all->c->groups->record.has_pending_edit) &&
+                       now_ms < check->leaderless_ms + GONE_MS;
 
     if (check->is_orphaned && (!was_orphaned || check_is_behind(check) || awaits_edit))
         check->all->settled_ms = now_ms + SETTLE_MS;

@@ -68,7 +68,7 @@ struct check {
     /* Index at which the difference was seen, unless the state is CHECK_CONSISTENT. */
     uint64_t differs_index;
     struct check_sums sums;
-    /* The other voters, indexed like cluster->peers. */
+    /* The other voters, indexed like cluster->transport->peers. */
     struct check_voter *voters[CLUSTER_NODES_MAX];
     struct checksum_vote entry_vote, scrub_vote;
     uint64_t confirmed_index; /* Index of the newest scrub in which a majority had our digest. */

@@ -32,7 +32,7 @@ void quarantine_set_state(struct check *check, enum check_state state, uint64_t 
     if (state == CHECK_QUARANTINED) quarantine_forget_sums(check);
     evidence_add(check, "%s: %s", words[state], why);
     member_advance(NULL, check->group); /* This updates the result of member_leads(). */
-    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+    __atomic_store_n(&c->transport->gossip_soon, 1, __ATOMIC_RELEASE);
     cluster_wake(c);
 }
 

@@ -11,6 +11,7 @@
 #include "plugins/internal/cluster/membership/membership.h"
 #include "plugins/internal/cluster/placement/ring.h"
 #include "plugins/internal/cluster/settings/settings.h"
+#include "plugins/internal/cluster/snapshot/install.h"
 
 #define INSTALLS_SHOWN 8
 

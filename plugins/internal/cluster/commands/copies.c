@@ -3,6 +3,7 @@
 
 #include "core/base/pack.h"
 #include "plugins/internal/cluster/clustering.h"
+#include "plugins/internal/cluster/transport/peer.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
 enum { COPIES_QUERY = 1, COPIES_REPLY };

@@ -4,6 +4,7 @@
 
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/placement/plan.h"
+#include "plugins/internal/cluster/snapshot/install.h"
 
 #define STALL_MS (TREND_SECONDS * 1000ull)
 /* A receiver reports no progress while it verifies and loads a snapshot. It is at least so fast. */

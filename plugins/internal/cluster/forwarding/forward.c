@@ -219,7 +219,8 @@ struct request *forward_send(struct group *group, struct request *requests, uint
 
     if (batch == NULL) return requests;
     *batch = (struct forward_batch){
-        .id = __atomic_add_fetch(&c->next_batch, WAL_NODE_IDS_MAX, __ATOMIC_RELAXED) + group->index,
+        .id = __atomic_add_fetch(&c->forwarding->next_batch, WAL_NODE_IDS_MAX, __ATOMIC_RELAXED) +
+              group->index,
         .sent_ms = now_ms,
         .acknowledged = first_kept(requests)->number - 1,
         .n = n};
@@ -232,7 +233,7 @@ struct request *forward_send(struct group *group, struct request *requests, uint
     all->last_batch = batch;
     STORE_RELAXED(all->n_batches, all->n_batches + 1);
     if (!batch_send(group, peer, batch)) return batch_end(all, batch);
-    __atomic_fetch_add(&c->n_forwards, n, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&c->forwarding->n_forwards, n, __ATOMIC_RELAXED);
     __atomic_fetch_add(&peer->n_forwarded, n, __ATOMIC_RELAXED);
     cluster_wake(c);
     return NULL;
@@ -249,7 +250,8 @@ static void acknowledge(struct group *group, struct peer *peer)
     char at[FORWARD_HEAD_BYTES];
     const struct loom_slice message = slice_of(at, sizeof at);
 
-    le_put(le_put(le_put(at, cluster_of(group)->forward_session_id, 8), number, 8), 0, 4);
+    le_put(le_put(le_put(at, cluster_of(group)->forwarding->forward_session_id, 8), number, 8), 0,
+           4);
     peer_send(peer, LINK_FORWARD, (uint16_t)(LINK_CHANNEL_FORWARD + group->index), &message, 1);
 }
 

@@ -3,6 +3,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_FORWARDING_FORWARD_H
 #define PLUGINS_INTERNAL_CLUSTER_FORWARDING_FORWARD_H
 
+#include "plugins/internal/cluster/forwarding/forwarding_layer.h"
 #include "plugins/internal/cluster/group/member.h"
 #include "plugins/internal/cluster/transport/forward_frame.h"
 

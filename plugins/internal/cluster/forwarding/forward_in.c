@@ -28,7 +28,7 @@
 /* A forwarded_batch holds the requests that another node sent in one message. The `owner` of each
  * request is its slot. */
 struct forwarded_batch {
-    struct forwarded_batch *next; /* Next batch in cluster->pending_replies. */
+    struct forwarded_batch *next; /* Next batch in cluster->forwarding->pending_replies. */
     uint32_t peer, group, n;
     /* Number of unfinished requests. It is atomic because other threads free requests during
      * shutdown. */
@@ -200,14 +200,15 @@ static void send_reply_chunk(const struct cluster *c, struct peer *peer,
     batch->chunk_offset = 0;
 }
 
-/* is_fenced() returns true if the replies must wait for the store's fence. It sets c->fenced before
- * the final check, so that the cluster thread is woken when the fence clears. */
+/* is_fenced() returns true if the replies must wait for the store's fence. It sets
+ * c->forwarding->fenced before the final check, so that the cluster thread is woken when the fence
+ * clears. */
 static bool is_fenced(struct cluster *c, const struct forwarded_batch *batch)
 {
     const struct fence *fence = store_fence(c->wal_node->store);
 
     if (!fence_holds(fence, batch->wait_id)) return false;
-    STORE_SEQ_CST(c->fenced, true);
+    STORE_SEQ_CST(c->forwarding->fenced, true);
     return fence_holds(fence, batch->wait_id);
 }
 
@@ -216,7 +217,7 @@ static bool is_fenced(struct cluster *c, const struct forwarded_batch *batch)
  * dropped. */
 static bool send_replies(struct cluster *c, struct forwarded_batch *batch)
 {
-    struct peer *peer = &c->peers[batch->peer];
+    struct peer *peer = &c->transport->peers[batch->peer];
     bool waits = peer->connection_id == batch->connection_id && peer_is_linked(peer);
 
     if (waits && is_fenced(c, batch)) return false;
@@ -236,7 +237,8 @@ static bool send_replies(struct cluster *c, struct forwarded_batch *batch)
 
 void forward_send_replies(struct cluster *c)
 {
-    for (struct forwarded_batch **at = &c->pending_replies, *batch; (batch = *at) != NULL;) {
+    for (struct forwarded_batch **at = &c->forwarding->pending_replies, *batch;
+         (batch = *at) != NULL;) {
         struct forwarded_batch *next = batch->next;
 
         if (send_replies(c, batch)) *at = next;
@@ -246,17 +248,18 @@ void forward_send_replies(struct cluster *c)
 
 void forward_close(struct cluster *c)
 {
-    for (struct forwarded_batch *batch = c->pending_replies, *next; batch != NULL; batch = next) {
+    for (struct forwarded_batch *batch = c->forwarding->pending_replies, *next; batch != NULL;
+         batch = next) {
         next = batch->next;
         forwarded_free(batch);
     }
-    c->pending_replies = NULL;
+    c->forwarding->pending_replies = NULL;
 }
 
 void forward_done(struct cluster *c, struct request *request)
 {
     struct forwarded_batch *batch = ((struct slot *)request->owner)->batch,
-                           **last = &c->pending_replies;
+                           **last = &c->forwarding->pending_replies;
 
     if (request->logged) batch->wait_id = fence_wait_id(store_fence(c->wal_node->store));
     if (!forwarded_count_down(batch)) return;

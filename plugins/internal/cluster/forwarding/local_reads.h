@@ -32,6 +32,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_FORWARDING_LOCAL_READS_H
 #define PLUGINS_INTERNAL_CLUSTER_FORWARDING_LOCAL_READS_H
 
+#include "plugins/internal/cluster/forwarding/forwarding_layer.h"
 #include "plugins/internal/cluster/group/member.h"
 
 /* Both functions return the requests that the caller must route, in order. local_reads_keep() takes

@@ -5,7 +5,7 @@
 
 #include "core/base/mem.h"
 #include "core/command/blocking.h"
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/forwarding/forwarding_layer.h"
 #include "plugins/internal/wal/write/batch.h"
 
 /* This struct is the `owner` of the part in flight. */

@@ -2,7 +2,7 @@
 #include "plugins/internal/cluster/forwarding/reach.h"
 
 #include "plugins/internal/cluster/forwarding/divide.h"
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/forwarding/forwarding_layer.h"
 
 /* ---- the slots of a queued command ----------------------------------------------------------- */
 

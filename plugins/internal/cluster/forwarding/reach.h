@@ -34,4 +34,7 @@ uint32_t reach_first_group(const struct submit_queue *queue, const struct transa
 enum scatter_where reach_again(const struct submit_queue *queue, const struct request *exec,
                                uint32_t *ret_group);
 
+/* cluster_set_exec_by_group() changes cluster.exec_by_group. Any thread may call it. */
+void cluster_set_exec_by_group(struct cluster *cluster, bool is_on);
+
 #endif

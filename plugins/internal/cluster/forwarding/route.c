@@ -199,7 +199,7 @@ static void answer_lost(const struct step *step, struct request *request)
                      "TRYAGAIN the leader was lost before it replied to WATCH; the next EXEC will "
                      "be aborted");
     } else {
-        __atomic_fetch_add(&cluster_of(step->group)->n_uncertain, 1, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&cluster_of(step->group)->forwarding->n_uncertain, 1, __ATOMIC_RELAXED);
         request_fail(step->queue, request,
                      "UNCERTAIN the leader was lost before it replied: this command may or may not "
                      "have been executed");
@@ -232,7 +232,8 @@ static void answer_kept(struct step *step, struct request *request)
     step->has_kept = request->repeated = true;
     reply_begin(reply, request->proto, 0);
     if (replies_find(kept, request->number, reply)) {
-        __atomic_fetch_add(&cluster_of(step->group)->n_replies_repeated, 1, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&cluster_of(step->group)->forwarding->n_replies_repeated, 1,
+                           __ATOMIC_RELAXED);
         request_keep_reply(request, reply);
         request_deliver(step->queue, request);
     } else if (request->number <= kept->forgotten) {
@@ -464,7 +465,7 @@ static void route_requests(struct submit_queue *queue, struct group *group,
 {
     struct cluster *c = cluster_of(group);
     struct forward_sessions *all = &group->member->sessions;
-    uint64_t session_id = c->forward_session_id;
+    uint64_t session_id = c->forwarding->forward_session_id;
 
     if (requests == NULL) return;
     read_report_record(queue);

@@ -3,6 +3,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_FORWARDING_ROUTE_H
 #define PLUGINS_INTERNAL_CLUSTER_FORWARDING_ROUTE_H
 
+#include "plugins/internal/cluster/forwarding/forwarding_layer.h"
 #include "plugins/internal/cluster/group/member.h"
 
 /* route() queues newly arrived requests of one group in order and routes as many as possible. */

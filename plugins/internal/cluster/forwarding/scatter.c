@@ -5,10 +5,10 @@
 
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
+#include "plugins/internal/cluster/forwarding/forwarding_layer.h"
 #include "plugins/internal/cluster/forwarding/pop_in_order.h"
 #include "plugins/internal/cluster/forwarding/upload.h"
 #include "plugins/internal/cluster/group/member.h"
-#include "plugins/internal/cluster/node/cluster_private.h"
 #include "plugins/internal/wal/write/batch.h"
 
 #define COUNT_DEFAULT 10
@@ -378,7 +378,7 @@ bool scatter_misses_group(const struct submit_queue *queue, const struct group_s
     pthread_mutex_lock(&c->lock);
     for (uint32_t i = 0; !misses && i < queue->wal_node->map.n_partitions; i++) {
         uint32_t group = queue->routes.of[i].id;
-        uint64_t leader = c->leaders[group].id;
+        uint64_t leader = c->transport->leaders[group].id;
 
         misses =
             !group_set_has(scope, group) && (leader == 0 || !peer_is_linked(peer_of_id(c, leader)));

@@ -35,7 +35,8 @@ const char *slow_command_refusal(const struct group *group)
 
 uint64_t slow_command_ms(const struct cluster *c)
 {
-    uint64_t first_ms = LOAD_RELAXED(c->slow_first_ms), last_ms = LOAD_RELAXED(c->slow_last_ms);
+    uint64_t first_ms = LOAD_RELAXED(c->forwarding->slow_first_ms),
+             last_ms = LOAD_RELAXED(c->forwarding->slow_last_ms);
 
     if (last_ms < first_ms || last_ms == 0 || clock_boot_ms() > last_ms + GAP_MAX_MS) return 0;
     return FORWARD_SLOW_MS + last_ms - first_ms;
@@ -43,8 +44,9 @@ uint64_t slow_command_ms(const struct cluster *c)
 
 static void note_slow(struct cluster *c, uint64_t now_ms)
 {
-    if (now_ms > c->slow_last_ms + GAP_MAX_MS) STORE_RELAXED(c->slow_first_ms, now_ms);
-    STORE_RELAXED(c->slow_last_ms, now_ms);
+    if (now_ms > c->forwarding->slow_last_ms + GAP_MAX_MS)
+        STORE_RELAXED(c->forwarding->slow_first_ms, now_ms);
+    STORE_RELAXED(c->forwarding->slow_last_ms, now_ms);
 }
 
 /* extend_deadlines() is for a slow leader. It covers all groups of that node, because they share
@@ -233,10 +235,10 @@ static void watch_read(struct cluster *c, struct queue_reads *reads, uint64_t no
     uint64_t n_steps = __atomic_load_n(&reads->n_steps, __ATOMIC_ACQUIRE);
     bool is_same_read = n_steps == reads->polled_steps && n_steps % 2;
 
-    c->has_running_read |= n_steps % 2;
+    c->forwarding->has_running_read |= n_steps % 2;
     reads->polled_steps = n_steps;
     reads->command_ms =
-        is_same_read ? reads->command_ms + gap_since(c->reads_polled_ms, now_ms) : 0;
+        is_same_read ? reads->command_ms + gap_since(c->forwarding->reads_polled_ms, now_ms) : 0;
     if (reads->command_ms < FORWARD_SLOW_MS) return;
     struct group *group = cluster_group_at(c, LOAD_RELAXED(reads->group));
 
@@ -248,10 +250,10 @@ uint64_t slow_command_poll_reads(struct cluster *c, uint64_t now_ms)
 {
     uint32_t n = __atomic_load_n(&c->wal_node->n_queues, __ATOMIC_ACQUIRE);
 
-    if (now_ms >= c->reads_polled_ms + POLL_MS) {
-        c->has_running_read = false;
+    if (now_ms >= c->forwarding->reads_polled_ms + POLL_MS) {
+        c->forwarding->has_running_read = false;
         for (uint32_t i = 0; i < n; i++) watch_read(c, &c->wal_node->queues[i]->reads, now_ms);
-        c->reads_polled_ms = now_ms;
+        c->forwarding->reads_polled_ms = now_ms;
     }
-    return c->has_running_read ? c->reads_polled_ms + POLL_MS : UINT64_MAX;
+    return c->forwarding->has_running_read ? c->forwarding->reads_polled_ms + POLL_MS : UINT64_MAX;
 }

@@ -18,6 +18,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_FORWARDING_SLOW_COMMAND_H
 #define PLUGINS_INTERNAL_CLUSTER_FORWARDING_SLOW_COMMAND_H
 
+#include "plugins/internal/cluster/forwarding/forwarding_layer.h"
 #include "plugins/internal/cluster/group/member.h"
 
 /* slow_command_poll() watches one group, and slow_command_poll_reads() the local reads. Each

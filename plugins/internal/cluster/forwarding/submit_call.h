@@ -3,7 +3,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_FORWARDING_SUBMIT_CALL_H
 #define PLUGINS_INTERNAL_CLUSTER_FORWARDING_SUBMIT_CALL_H
 
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/forwarding/forwarding_layer.h"
 
 /* submit_call() creates and submits the request for a command or an EXEC. submit_watch() does that
  * for a WATCH outside MULTI, or refuses it if refusal is not NULL. Both return EXECUTE_TAKEN. *ret

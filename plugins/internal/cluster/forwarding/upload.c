@@ -4,7 +4,7 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 #include "core/command/transaction.h"
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/forwarding/forwarding_layer.h"
 #include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/write/batch.h"
 

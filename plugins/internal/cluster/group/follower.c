@@ -235,7 +235,7 @@ void follower_grant_tickets(struct submit_queue *queue, struct group *group)
         ticket->safe_ms = f->safe_ms;
         reads_grant(queue, group, ticket);
     }
-    __atomic_fetch_add(&c->n_reads_index, 1, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&c->groups->n_reads_index, 1, __ATOMIC_RELAXED);
     if (f->n > 0) cluster_wake(c);
 }
 

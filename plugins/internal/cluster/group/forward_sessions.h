@@ -12,7 +12,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_GROUP_FORWARD_SESSIONS_H
 #define PLUGINS_INTERNAL_CLUSTER_GROUP_FORWARD_SESSIONS_H
 
-#include "plugins/internal/cluster/node/cluster.h"
+#include "plugins/internal/cluster/group/group_layer.h"
 #include "plugins/internal/wal/state/delivery.h"
 
 /* Index of the local clients' session. A peer's session is at the peer's index plus 1. */

@@ -299,7 +299,7 @@ bool member_admits_messages(struct group *group)
 int member_receive(struct submit_queue *queue, struct group *group, struct peer *peer,
                    struct loom_slice payload, uint64_t now_ms, struct error *error)
 {
-    struct message_in *in = &cluster_of(group)->in;
+    struct message_in *in = &cluster_of(group)->groups->in;
     int rc = message_parse(payload, in, error);
 
     if (rc != 0) return rc;

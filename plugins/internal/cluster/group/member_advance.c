@@ -124,7 +124,7 @@ static void member_publish(struct group *group)
         METRIC_ADD(group->log.n_role_changes, 1);
         STORE_RELEASE(group->log.is_writable, leads);
         STORE_RELEASE(m->leads, leads);
-        __atomic_store_n(&cluster_of(group)->gossip_soon, 1, __ATOMIC_RELEASE);
+        __atomic_store_n(&cluster_of(group)->transport->gossip_soon, 1, __ATOMIC_RELEASE);
         cluster_wake(cluster_of(group));
         if (leads) reads_ask_again(group);
     }

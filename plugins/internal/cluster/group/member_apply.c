@@ -284,7 +284,7 @@ static bool may_skip_wait(const struct group *group, uint64_t *start_bytes, uint
 bool member_prepay(struct group *group, uint64_t bytes)
 {
     struct memory_wait *wait = &group->member->memory_wait;
-    uint64_t *start_bytes = &cluster_of(group)->shortage_start_bytes;
+    uint64_t *start_bytes = &cluster_of(group)->groups->shortage_start_bytes;
     bool is_available = mem_is_available(bytes);
 
     if (is_available && LOAD_RELAXED(*start_bytes) != 0) STORE_RELAXED(*start_bytes, 0);

@@ -149,7 +149,7 @@ static void count_election(struct group *group, const struct raft_update *update
     bool starts_pre_vote = state == RAFT_CANDIDATE && update->state;
 
     if ((campaigns || starts_pre_vote) && !m->election.pre_voting)
-        __atomic_fetch_add(&group->wal_node->cluster->n_elections, 1, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&group->wal_node->cluster->groups->n_elections, 1, __ATOMIC_RELAXED);
     m->election.pre_voting =
         state == RAFT_CANDIDATE && !campaigns && (starts_pre_vote || m->election.pre_voting);
 }
@@ -168,7 +168,7 @@ static void on_state(struct group *group)
     } else {
         STORE_RELEASE(group->member->lease.until_ms, 0);
     }
-    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+    __atomic_store_n(&c->transport->gossip_soon, 1, __ATOMIC_RELEASE);
     cluster_wake(c);
 }
 

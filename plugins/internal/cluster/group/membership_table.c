@@ -9,23 +9,27 @@
 
 void membership_table_changed(struct cluster *c)
 {
-    __atomic_store_n(&c->removed, members_state(c->members, c->wal_node->self) == MEMBER_REMOVED,
+    __atomic_store_n(&c->groups->removed,
+                     members_state(c->members, c->wal_node->self) == MEMBER_REMOVED,
                      __ATOMIC_RELEASE);
-    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+    __atomic_store_n(&c->transport->gossip_soon, 1, __ATOMIC_RELEASE);
     cluster_wake_settings(c);
 }
 
 bool cluster_is_removed(const struct cluster *c)
 {
-    return __atomic_load_n(&c->removed, __ATOMIC_ACQUIRE) && bootstrap_state(c) == BOOTSTRAP_FORMED;
+    return __atomic_load_n(&c->groups->removed, __ATOMIC_ACQUIRE) &&
+           bootstrap_state(c) == BOOTSTRAP_FORMED;
 }
 
 /* membership_table_adopt() makes the applied table the newest known table, unless a peer has sent a
  * newer table. The caller holds c->lock. */
 static void membership_table_adopt(struct cluster *c)
 {
-    if (c->applied_members->epoch < c->members->epoch || c->applied_members->epoch == 0) return;
-    *c->members = *c->applied_members;
+    if (c->groups->applied_members->epoch < c->members->epoch ||
+        c->groups->applied_members->epoch == 0)
+        return;
+    *c->members = *c->groups->applied_members;
     membership_table_changed(c);
 }
 
@@ -56,9 +60,9 @@ int membership_table_apply(struct cluster *c, uint64_t index, struct loom_slice 
     int rc;
 
     pthread_mutex_lock(&c->lock);
-    epoch = c->applied_members->epoch;
-    rc = members_apply(c->applied_members, payload, &why);
-    changed = epoch != c->applied_members->epoch;
+    epoch = c->groups->applied_members->epoch;
+    rc = members_apply(c->groups->applied_members, payload, &why);
+    changed = epoch != c->groups->applied_members->epoch;
     /* A refused command changes nothing. */
     ASSERT(rc == 0 || !changed);
     if (rc == 0) membership_table_adopt(c);
@@ -85,7 +89,7 @@ int membership_table_load(struct cluster *c, struct loom_slice records, struct e
     if (rc == 0 && records.len > 0) rc = members_decode(records, m, error);
     if (rc == 0) {
         pthread_mutex_lock(&c->lock);
-        *c->applied_members = *m;
+        *c->groups->applied_members = *m;
         membership_table_adopt(c);
         pthread_mutex_unlock(&c->lock);
     }
@@ -101,7 +105,8 @@ int membership_table_capture(struct cluster *c, struct checkpoint_records *recor
     if (checkpoint_records_reserve(records, MEMBERS_BYTES_MAX) != 0)
         return error_set(error, LOOM_E_NOMEM, "cannot save the membership table: out of memory");
     pthread_mutex_lock(&c->lock);
-    bytes = members_encode(c->applied_members, records->at + records->bytes, MEMBERS_BYTES_MAX);
+    bytes =
+        members_encode(c->groups->applied_members, records->at + records->bytes, MEMBERS_BYTES_MAX);
     pthread_mutex_unlock(&c->lock);
     ASSERT(bytes > 0);
     records->bytes += bytes;

@@ -1,13 +1,13 @@
 /* The state machine of the membership group is the membership table (members.h).
  *
- * Two copies of the table are in memory. cluster->applied_members is the result of applying the
- * Raft log, if this node is a member of the membership group. cluster->members is the newest table
- * that this node has, from the log or from another node. The table with the higher epoch is
+ * Two copies of the table are in memory. cluster->groups->applied_members is the result of applying
+ * the Raft log, if this node is a member of the membership group. cluster->members is the newest
+ * table that this node has, from the log or from another node. The table with the higher epoch is
  * newer. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_GROUP_MEMBERSHIP_TABLE_H
 #define PLUGINS_INTERNAL_CLUSTER_GROUP_MEMBERSHIP_TABLE_H
 
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/group/group_layer.h"
 
 /* membership_table_apply() applies one entry of the membership group to the membership table. The
  * caller holds the group's lock. */

@@ -108,12 +108,12 @@ static void on_store_read(void *arg, const struct partition *p, struct loom_slic
 {
     struct cluster *c = arg;
     const struct group *group = group_of_partition(c->wal_node, p->index);
-    struct partition_reads *reads = &c->read_report->of[p->index];
+    struct partition_reads *reads = &c->groups->read_report->of[p->index];
     struct key_list *list = &reads->lists[is_miss ? READ_REPORT_MISSES : READ_REPORT_HITS];
 
     /* The keys of a read that runs as a request were in its read-index request. */
     if (store_writer.answers || group->member == NULL || member_leads(group)) return;
-    if (!is_sampled(c->read_report, list, &reads->random)) return;
+    if (!is_sampled(c->groups->read_report, list, &reads->random)) return;
     key_list_add(list, db, key);
     STORE_RELAXED(reads->has_keys, true);
 }
@@ -130,7 +130,7 @@ int read_report_open(struct cluster *c, struct error *error)
     report->last = &report->first;
     mutex_init_adaptive(&report->lock);
     for (uint32_t i = 0; i < n; i++) random_seed(&report->of[i].random, i + 1);
-    c->read_report = report;
+    c->groups->read_report = report;
     observers->read = on_store_read;
     observers->read_arg = c;
     return 0;
@@ -138,7 +138,7 @@ int read_report_open(struct cluster *c, struct error *error)
 
 void read_report_close(struct cluster *c)
 {
-    struct read_report *report = c->read_report;
+    struct read_report *report = c->groups->read_report;
 
     if (report == NULL) return;
     if (report->is_enabled) store_enable_reads(c->wal_node->store, false, 0);
@@ -148,14 +148,14 @@ void read_report_close(struct cluster *c)
         report->first = q->next;
     pthread_mutex_destroy(&report->lock);
     mem_free(MEM_OTHER, report);
-    c->read_report = NULL;
+    c->groups->read_report = NULL;
 }
 
 void read_report_enable(struct cluster *c, uint64_t unix_ms)
 {
-    if (LOAD_RELAXED(c->read_report->is_enabled)) return;
+    if (LOAD_RELAXED(c->groups->read_report->is_enabled)) return;
     store_enable_reads(c->wal_node->store, true, unix_ms);
-    STORE_RELAXED(c->read_report->is_enabled, true);
+    STORE_RELAXED(c->groups->read_report->is_enabled, true);
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
@@ -181,7 +181,7 @@ static void key_list_send(struct cluster *c, const struct group *group, uint64_t
 static void report_partition(struct cluster *c, uint32_t i)
 {
     struct partition *p = store_partition(c->wal_node->store, i);
-    struct partition_reads *reads = &c->read_report->of[i];
+    struct partition_reads *reads = &c->groups->read_report->of[i];
     struct key_list taken[2];
 
     if (!partition_try_lock(p, c->queue->now_ms)) return; /* The next poll tries again. */
@@ -201,7 +201,7 @@ static void report_partition(struct cluster *c, uint32_t i)
 
 static uint64_t send_reports(struct cluster *c, uint64_t now_ms)
 {
-    struct read_report *report = c->read_report;
+    struct read_report *report = c->groups->read_report;
     uint64_t next_ms = now_ms + PERIOD_MS;
 
     if (!LOAD_RELAXED(report->is_enabled)) return UINT64_MAX;
@@ -233,7 +233,7 @@ static bool next_key(struct store *store, struct unpack *u, struct store_key *re
 /* wake_recorder() wakes the I/O threads in turn, so that they share the work. */
 static void wake_recorder(struct cluster *c, uint64_t now_ms)
 {
-    struct read_report *report = c->read_report;
+    struct read_report *report = c->groups->read_report;
     uint32_t n = __atomic_load_n(&c->wal_node->n_queues, __ATOMIC_ACQUIRE);
 
     report->wake_ms = now_ms + QUEUED_WAKE_MS;
@@ -243,7 +243,7 @@ static void wake_recorder(struct cluster *c, uint64_t now_ms)
 
 void read_report_add(struct cluster *c, struct loom_slice keys, bool are_misses)
 {
-    struct read_report *report = c->read_report;
+    struct read_report *report = c->groups->read_report;
     size_t bytes = sizeof(struct queued_report) + keys.len;
 
     if (keys.len == 0 || LOAD_RELAXED(report->queued_bytes) + bytes > QUEUED_BYTES_MAX) return;
@@ -265,7 +265,7 @@ void read_report_add(struct cluster *c, struct loom_slice keys, bool are_misses)
 
 uint64_t read_report_poll(struct cluster *c, uint64_t now_ms)
 {
-    struct read_report *report = c->read_report;
+    struct read_report *report = c->groups->read_report;
     uint64_t next_ms = send_reports(c, now_ms);
 
     if (LOAD_RELAXED(report->queued_bytes) == 0) return next_ms;
@@ -294,7 +294,7 @@ static void record_report(struct submit_queue *queue, const struct queued_report
 
 void read_report_record(struct submit_queue *queue)
 {
-    struct read_report *report = queue->wal_node->cluster->read_report;
+    struct read_report *report = queue->wal_node->cluster->groups->read_report;
     uint32_t wait_ms = RECORD_WAIT_MS;
 
     if (LOAD_RELAXED(report->queued_bytes) == 0 || !queue->is_worker) return;

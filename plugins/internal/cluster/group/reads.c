@@ -37,7 +37,7 @@
 /* Time to wait for the first peers before the other peers are queried too. */
 #define OTHERS_MS 3u
 
-/* A peer_set has one bit for each index in cluster->peers. */
+/* A peer_set has one bit for each index in cluster->transport->peers. */
 __extension__ typedef unsigned __int128 peer_set;
 LOOM_STATIC_ASSERT(CLUSTER_NODES_MAX <= 128, "a peer_set has one bit per node");
 #define PEER_BIT(index) ((peer_set)1 << (index))
@@ -74,27 +74,27 @@ struct rounds {
 
 int rounds_open(struct cluster *c, struct error *error)
 {
-    c->rounds = mem_zalloc(MEM_OTHER, sizeof *c->rounds);
-    if (c->rounds == NULL)
+    c->groups->rounds = mem_zalloc(MEM_OTHER, sizeof *c->groups->rounds);
+    if (c->groups->rounds == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
-    mutex_init_adaptive(&c->rounds->lock);
-    c->rounds->next = 1;
+    mutex_init_adaptive(&c->groups->rounds->lock);
+    c->groups->rounds->next = 1;
     return 0;
 }
 
 void rounds_close(struct cluster *c)
 {
-    if (c->rounds == NULL) return;
-    pthread_mutex_destroy(&c->rounds->lock);
-    mem_free(MEM_OTHER, c->rounds);
-    c->rounds = NULL;
+    if (c->groups->rounds == NULL) return;
+    pthread_mutex_destroy(&c->groups->rounds->lock);
+    mem_free(MEM_OTHER, c->groups->rounds);
+    c->groups->rounds = NULL;
 }
 
 /* ---- batches --------------------------------------------------------------------------------- */
 
 static uint64_t want_round(struct cluster *c, uint32_t group)
 {
-    struct rounds *rounds = c->rounds;
+    struct rounds *rounds = c->groups->rounds;
     uint64_t round;
     bool idle;
 
@@ -208,7 +208,8 @@ void reads_run(struct submit_queue *queue, struct group *group)
             continue;
         }
         if (batch->round != 0)
-            __atomic_fetch_add(&group->wal_node->cluster->n_reads_index, 1, __ATOMIC_RELAXED);
+            __atomic_fetch_add(&group->wal_node->cluster->groups->n_reads_index, 1,
+                               __ATOMIC_RELAXED);
         if (batch->peer != NULL)
             follower_answer(group, batch->peer, batch->number, batch->now_ms, batch->safe_ms);
         if (batch->ticket != NULL) reads_grant(queue, group, batch->ticket);
@@ -264,7 +265,7 @@ bool reads_lease(const struct group *group, uint64_t now_ms)
  * over for this group. The caller holds the group's lock. */
 static bool round_count(struct cluster *c, struct group *group)
 {
-    struct rounds *rounds = c->rounds;
+    struct rounds *rounds = c->groups->rounds;
     struct member *m = group->member;
     uint32_t n_agreed = m->voters.self;
 
@@ -289,7 +290,7 @@ static bool round_count(struct cluster *c, struct group *group)
 static peer_set choose_peers(struct cluster *c, const struct group *group, peer_set asked)
 {
     const struct member *m = group->member;
-    const peer_set preferred[] = {asked, c->rounds->quick, ~(peer_set)0};
+    const peer_set preferred[] = {asked, c->groups->rounds->quick, ~(peer_set)0};
     uint32_t need = member_majority(m) - m->voters.self;
 
     for (size_t k = 0; k < 3; k++)
@@ -308,7 +309,7 @@ static peer_set choose_peers(struct cluster *c, const struct group *group, peer_
 /* round_ping() queries the given peers about every group that is not confirmed yet. */
 static void round_ping(struct cluster *c, peer_set peers)
 {
-    const struct rounds *rounds = c->rounds;
+    const struct rounds *rounds = c->groups->rounds;
     char at[9 + WAL_NODE_GROUPS_MAX * 10];
     struct pack p = pack_into(at, sizeof at);
 
@@ -320,12 +321,12 @@ static void round_ping(struct cluster *c, peer_set peers)
         pack_u64(&p, rounds->terms[i]);
     }
     for (uint32_t i = 0; peers != 0; i++, peers >>= 1)
-        if (peers & 1) peer_send_control(&c->peers[i], LINK_ECHO, packed(&p));
+        if (peers & 1) peer_send_control(&c->transport->peers[i], LINK_ECHO, packed(&p));
 }
 
 static void begin_round(struct cluster *c, uint64_t now_ms)
 {
-    struct rounds *rounds = c->rounds;
+    struct rounds *rounds = c->groups->rounds;
     peer_set peers = 0;
 
     pthread_mutex_lock(&rounds->lock);
@@ -354,13 +355,13 @@ static void begin_round(struct cluster *c, uint64_t now_ms)
  * waiting. */
 static bool round_widen(struct cluster *c, uint64_t now_ms)
 {
-    struct rounds *rounds = c->rounds;
+    struct rounds *rounds = c->groups->rounds;
     bool all_responded = (rounds->peers & ~rounds->answered) == 0;
     peer_set others = 0;
 
     if (!all_responded && now_ms < rounds->began_ms + OTHERS_MS) return false;
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
-        if (peer_is_linked(&c->peers[i])) others |= PEER_BIT(i) & ~rounds->peers;
+        if (peer_is_linked(&c->transport->peers[i])) others |= PEER_BIT(i) & ~rounds->peers;
     if (others != 0) {
         rounds->peers |= others;
         round_ping(c, others);
@@ -381,7 +382,7 @@ static void end_round(struct rounds *rounds)
 
 uint64_t reads_poll(struct cluster *c, uint64_t now_ms)
 {
-    struct rounds *rounds = c->rounds;
+    struct rounds *rounds = c->groups->rounds;
     bool wanted;
 
     if (rounds->current != 0 &&
@@ -427,9 +428,9 @@ int reads_receive(struct cluster *c, struct peer *peer, struct loom_slice payloa
         return 0;
     }
     /* The response belongs to a round that has ended. */
-    if (round != c->rounds->current) return 0;
-    peer->read_round = c->rounds->current;
-    c->rounds->answered |= PEER_BIT(peer->index);
+    if (round != c->groups->rounds->current) return 0;
+    peer->read_round = c->groups->rounds->current;
+    c->groups->rounds->answered |= PEER_BIT(peer->index);
     memset(&peer->read_agreed, 0, sizeof peer->read_agreed);
     while (unpack_left(&u) >= 2) {
         uint16_t group = unpack_u16(&u);
@@ -437,7 +438,7 @@ int reads_receive(struct cluster *c, struct peer *peer, struct loom_slice payloa
         if (cluster_may_have_data_group(c, group)) group_set_add(&peer->read_agreed, group);
     }
     DATA_GROUPS_EACH (i, c->wal_node) {
-        if (!group_set_has(&c->rounds->asked, i)) continue;
+        if (!group_set_has(&c->groups->rounds->asked, i)) continue;
         stall_lock(&cluster_group_at(c, i)->lock);
         round_count(c, cluster_group_at(c, i));
         pthread_mutex_unlock(&cluster_group_at(c, i)->lock);

@@ -3,8 +3,8 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_GROUP_READS_H
 #define PLUGINS_INTERNAL_CLUSTER_GROUP_READS_H
 
+#include "plugins/internal/cluster/group/group_layer.h"
 #include "plugins/internal/cluster/group/read_ticket.h"
-#include "plugins/internal/cluster/node/cluster_private.h"
 #include "plugins/internal/wal/write/group.h"
 
 struct reads {

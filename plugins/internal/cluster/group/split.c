@@ -73,7 +73,7 @@ void split_hold(struct group *group, struct group *child, const struct split_poi
     group_hold(child, depth + 1);
     group_hold(group, depth + 1);
     check_split(group, child, point != NULL);
-    __atomic_store_n(&cluster_of(group)->split_is_unsaved, true, __ATOMIC_RELEASE);
+    __atomic_store_n(&cluster_of(group)->groups->split_is_unsaved, true, __ATOMIC_RELEASE);
 }
 
 /* start_child() replaces the child's empty Raft engine. The caller holds both locks. */
@@ -142,7 +142,7 @@ int split_apply(struct group *group, uint64_t index, struct error *error)
     LOG_INFO("cluster",
              "group split: group %u has given half of its slots to group %u at entry %" PRIu64,
              group->index, child->index, index);
-    __atomic_store_n(&cluster_of(group)->gossip_soon, 1, __ATOMIC_RELEASE);
+    __atomic_store_n(&cluster_of(group)->transport->gossip_soon, 1, __ATOMIC_RELEASE);
     cluster_wake(cluster_of(group));
     return 0;
 }

@@ -22,7 +22,7 @@ void cluster_peer_address(struct cluster *c, uint32_t peer, const char *ip)
     /* A dual-stack listener reports an IPv4 address in its IPv6 form. */
     if (strncmp(ip, "::ffff:", 7) == 0 && strchr(ip, '.') != NULL) ip += 7;
     pthread_mutex_lock(&c->lock);
-    snprintf(c->peers[peer].ip, sizeof c->peers[peer].ip, "%s", ip);
+    snprintf(c->transport->peers[peer].ip, sizeof c->transport->peers[peer].ip, "%s", ip);
     pthread_mutex_unlock(&c->lock);
 }
 
@@ -32,7 +32,7 @@ static struct peer *next_informant(struct cluster *c)
     uint32_t n = cluster_n_peers(c);
 
     for (uint32_t i = 0; i < n; i++) {
-        struct peer *peer = &c->peers[c->addresses.n_asked++ % n];
+        struct peer *peer = &c->transport->peers[c->membership->addresses.n_asked++ % n];
 
         if (peer_is_present(peer) && peer->ip[0] != '\0') return peer;
     }
@@ -46,23 +46,23 @@ static const char *missing_name(struct cluster *c, uint32_t i)
 {
     if (i < c->members->n)
         return node_is_present(c, c->members->all[i].id) ? "" : c->members->all[i].name;
-    if (c->cache == NULL || i - c->members->n >= c->n_discovered) return NULL;
-    const struct cluster_target *target = &c->discovered[i - c->members->n];
+    if (c->cache == NULL || i - c->members->n >= c->membership->n_discovered) return NULL;
+    const struct cluster_target *target = &c->membership->discovered[i - c->members->n];
 
     return targets_is_running(c, target) ? "" : target->name;
 }
 
 static bool is_needed_name(struct cluster *c, const char *name)
 {
-    for (size_t i = 0; c->cache != NULL && i < c->n_discovered; i++)
-        if (strcmp(c->discovered[i].name, name) == 0) return true;
+    for (size_t i = 0; c->cache != NULL && i < c->membership->n_discovered; i++)
+        if (strcmp(c->membership->discovered[i].name, name) == 0) return true;
     return members_named(c->members, name) != NULL;
 }
 
 void addresses_tick(struct cluster *c, uint64_t now_ms)
 {
-    if (now_ms < c->addresses.next_ms) return;
-    c->addresses.next_ms = now_ms + ASK_EVERY_MS;
+    if (now_ms < c->membership->addresses.next_ms) return;
+    c->membership->addresses.next_ms = now_ms + ASK_EVERY_MS;
     struct peer *informant = next_informant(c);
 
     /* A node that has only just connected is given time to connect to the others by name. */
@@ -94,7 +94,8 @@ static void answer_question(struct cluster *c, struct peer *from, struct unpack 
     struct pack p = pack_into(at, sizeof at);
 
     unpack_text(u, name, sizeof name);
-    for (struct peer *peer = c->peers; !u->bad && peer < c->peers + cluster_n_peers(c); peer++) {
+    for (struct peer *peer = c->transport->peers;
+         !u->bad && peer < c->transport->peers + cluster_n_peers(c); peer++) {
         if (!peer_is_present(peer) || strcmp(peer->name, name) != 0) continue;
         /* On another machine, a loopback address would lead elsewhere. */
         if (is_loopback(peer->ip) && !is_loopback(from->ip)) return;
@@ -110,7 +111,7 @@ static void answer_question(struct cluster *c, struct peer *from, struct unpack 
 static void learn_address(struct cluster *c, struct unpack *u)
 {
     struct learned_address new = {.until_ms = LOAD_RELAXED(c->now_ms) + KEEP_MS};
-    struct learned_address *all = c->addresses.learned, *slot = all;
+    struct learned_address *all = c->membership->addresses.learned, *slot = all;
 
     unpack_text(u, new.name, sizeof new.name);
     unpack_text(u, new.ip, sizeof new.ip);

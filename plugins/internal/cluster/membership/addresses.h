@@ -4,7 +4,7 @@
 #define PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_ADDRESSES_H
 
 #include "core/base/pack.h"
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/membership/membership_layer.h"
 
 /* addresses_tick() asks one peer about each unreachable member, a few times a second. */
 void addresses_tick(struct cluster *c, uint64_t now_ms);

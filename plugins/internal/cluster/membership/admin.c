@@ -209,5 +209,5 @@ int cluster_check_replicas(struct cluster *c, uint32_t replicas, struct error *e
 
 void cluster_note_pending_edit(struct cluster *c, bool is_pending)
 {
-    STORE_RELAXED(c->has_pending_edit, is_pending);
+    STORE_RELAXED(c->groups->record.has_pending_edit, is_pending);
 }

@@ -219,9 +219,9 @@ struct agreement agreement_now(struct cluster *c, const uint8_t id[16])
     if (c->members->epoch == 0) lower_to_member(c, 0, &a); /* The members are not known yet. */
     for (uint32_t i = 0; i < c->members->n; i++) lower_to_member(c, c->members->all[i].id, &a);
     pthread_mutex_unlock(&c->lock);
-    raise_epochs(&a, LOAD_RELAXED(c->protocol), &active);
-    for (uint32_t i = 0; i < c->n_peers; i++) {
-        const struct peer *peer = &c->peers[i];
+    raise_epochs(&a, LOAD_RELAXED(c->transport->protocol), &active);
+    for (uint32_t i = 0; i < c->transport->n_peers; i++) {
+        const struct peer *peer = &c->transport->peers[i];
 
         if (peer_is_linked(peer) && memcmp(peer->cluster_id, id, 16) == 0)
             raise_epochs(&a, peer->protocol, &peer->epochs.in_force);
@@ -234,16 +234,18 @@ uint32_t agreement_of_voters(struct cluster *c)
 {
     uint32_t protocol = protocol_newest();
 
-    for (const struct peer *peer = c->peers; peer < c->peers + c->n_peers; peer++)
+    for (const struct peer *peer = c->transport->peers;
+         peer < c->transport->peers + c->transport->n_peers; peer++)
         if (peer_is_linked(peer) && peer->version < protocol) protocol = peer->version;
     return protocol;
 }
 
 uint32_t agreement_of_peers(struct cluster *c, const uint8_t id[16])
 {
-    uint32_t protocol = LOAD_RELAXED(c->protocol);
+    uint32_t protocol = LOAD_RELAXED(c->transport->protocol);
 
-    for (const struct peer *peer = c->peers; peer < c->peers + c->n_peers; peer++)
+    for (const struct peer *peer = c->transport->peers;
+         peer < c->transport->peers + c->transport->n_peers; peer++)
         if (peer_is_linked(peer) && memcmp(peer->cluster_id, id, 16) == 0 &&
             peer->protocol > protocol)
             protocol = peer->protocol;

@@ -17,7 +17,7 @@
 bool awaited_keys_exist(const struct cluster *c, const struct group *group)
 {
     return check_awaits_keys(group) ||
-           LOAD_RELAXED(c->now_ms) < c->deferrals[group->index].until_ms;
+           LOAD_RELAXED(c->now_ms) < c->snapshots->deferrals[group->index].until_ms;
 }
 
 /* missing_keys_fit() returns true if the newest copies of the groups fit into a pool. A copy that
@@ -41,7 +41,7 @@ static bool missing_keys_fit(struct cluster *c, const struct pool_reports *s)
  * these fit. */
 static bool update_fitting(struct cluster *c)
 {
-    struct pool_reports *const *of = c->level_reports->of;
+    struct pool_reports *const *of = c->membership->level_reports->of;
     uint32_t pools = store_pools(c->wal_node->store);
     bool fits = true;
 
@@ -65,7 +65,7 @@ static uint64_t led_bytes(struct cluster *c)
     int64_t bytes = 0;
 
     POOLS_EACH (i, store_pools(c->wal_node->store)) {
-        const struct pool_reports *s = c->level_reports->of[i];
+        const struct pool_reports *s = c->membership->level_reports->of[i];
 
         for (uint32_t k = 0; s != NULL && k < s->own.n_groups; k++) {
             uint32_t id = group_map_id(&c->wal_node->map, k);
@@ -83,11 +83,12 @@ static void stop_if_oversized(struct cluster *c, uint64_t bytes, uint64_t now_ms
 {
     struct error error;
 
-    if (bytes == 0 || c->oversized_bytes == 0 || bytes < c->oversized_bytes) {
-        c->oversized_bytes = bytes;
-        c->oversized_ms = now_ms;
+    if (bytes == 0 || c->membership->oversized_bytes == 0 ||
+        bytes < c->membership->oversized_bytes) {
+        c->membership->oversized_bytes = bytes;
+        c->membership->oversized_ms = now_ms;
     }
-    if (now_ms < c->oversized_ms + DEFERRAL_MS) return;
+    if (now_ms < c->membership->oversized_ms + DEFERRAL_MS) return;
     error_set(&error, LOOM_E_CONFIG,
               "not enough memory to load the data: the leaders cannot evict below %" PRIu64
               " MiB, which exceeds this node's limit. Raise the memory of its container, or "
@@ -102,7 +103,7 @@ static uint64_t key_bytes_in(const struct cluster *c, uint32_t ordinal)
     int64_t bytes = 0, items = 0;
 
     POOLS_EACH (i, store_pools(c->wal_node->store)) {
-        const struct pool_reports *s = c->level_reports->of[i];
+        const struct pool_reports *s = c->membership->level_reports->of[i];
 
         if (s == NULL || ordinal >= s->own.n_groups) continue;
         bytes += s->newest[ordinal].bytes;
@@ -121,7 +122,7 @@ static bool update_deferrals(struct cluster *c, uint64_t now_ms)
     POOLS_EACH (i, store_pools(store))
         evicts |= evicts_of(store_pool_at(store, i)) != EVICTS_NOTHING;
     DATA_GROUPS_EACH (i, c->wal_node) {
-        struct deferral *deferral = &c->deferrals[i];
+        struct deferral *deferral = &c->snapshots->deferrals[i];
 
         deferral->key_bytes = key_bytes_in(c, group_map_ordinal(&c->wal_node->map, i));
         if (deferral->until_ms == 0) continue;
@@ -131,7 +132,7 @@ static bool update_deferrals(struct cluster *c, uint64_t now_ms)
         else if (!evicts) deferral->until_ms = MIN(deferral->until_ms, now_ms);
         is_waiting |= now_ms < deferral->until_ms;
     }
-    return is_waiting && c->level_reports->of[POOL_SHARED] != NULL;
+    return is_waiting && c->membership->level_reports->of[POOL_SHARED] != NULL;
 }
 
 void awaited_keys_tick(struct cluster *c, uint64_t now_ms)

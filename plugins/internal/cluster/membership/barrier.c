@@ -19,7 +19,8 @@
 
 uint64_t cluster_barrier(struct cluster *c)
 {
-    uint64_t number = __atomic_add_fetch(&c->reconciler->barrier.requested, 1, __ATOMIC_ACQ_REL);
+    uint64_t number =
+        __atomic_add_fetch(&c->membership->reconciler->barrier.requested, 1, __ATOMIC_ACQ_REL);
 
     cluster_wake(c);
     return number;
@@ -27,13 +28,13 @@ uint64_t cluster_barrier(struct cluster *c)
 
 bool cluster_barrier_reached(const struct cluster *c, uint64_t number)
 {
-    return __atomic_load_n(&c->reconciler->barrier.reached, __ATOMIC_ACQUIRE) >= number;
+    return __atomic_load_n(&c->membership->reconciler->barrier.reached, __ATOMIC_ACQUIRE) >= number;
 }
 
 uint64_t cluster_barrier_index(struct cluster *c, uint32_t group)
 {
     if (check_is_quarantined(cluster_group_at(c, group))) return 0;
-    return LOAD_RELAXED(c->reconciler->barrier.passed[group]);
+    return LOAD_RELAXED(c->membership->reconciler->barrier.passed[group]);
 }
 
 /* ---- on the leader --------------------------------------------------------------------------- */
@@ -68,7 +69,7 @@ void barrier_receive_request(struct cluster *c, struct peer *peer, uint32_t i, u
 
 void barrier_receive_reply(struct cluster *c, uint32_t i, struct unpack *u)
 {
-    struct barrier *b = &c->reconciler->barrier;
+    struct barrier *b = &c->membership->reconciler->barrier;
     uint64_t number = unpack_u64(u), term = unpack_u64(u), index = unpack_u64(u);
 
     if (u->bad || number != b->running || b->groups[i].index != 0) return;
@@ -78,7 +79,7 @@ void barrier_receive_reply(struct cluster *c, uint32_t i, struct unpack *u)
 
 static void barrier_request(struct cluster *c, uint32_t i, uint64_t now_ms)
 {
-    struct barrier_group *state = &c->reconciler->barrier.groups[i];
+    struct barrier_group *state = &c->membership->reconciler->barrier.groups[i];
     uint64_t leader = leader_of(c, i);
     struct peer *peer = peer_of_id(c, leader);
 
@@ -86,7 +87,8 @@ static void barrier_request(struct cluster *c, uint32_t i, uint64_t now_ms)
     state->requested_ms = now_ms;
     if (leader == c->wal_node->self)
         state->index = write_barrier(cluster_group_at(c, i), &state->term);
-    else reconciler_send(peer, RECONCILE_BARRIER, i, &c->reconciler->barrier.running, 1);
+    else
+        reconciler_send(peer, RECONCILE_BARRIER, i, &c->membership->reconciler->barrier.running, 1);
 }
 
 /* is_past() returns true if this node has applied the barrier entry of group i. If the term has
@@ -95,7 +97,7 @@ static void barrier_request(struct cluster *c, uint32_t i, uint64_t now_ms)
 static bool is_past(struct cluster *c, uint32_t i)
 {
     struct group *group = cluster_group_at(c, i);
-    struct barrier_group *state = &c->reconciler->barrier.groups[i];
+    struct barrier_group *state = &c->membership->reconciler->barrier.groups[i];
     bool belongs, past;
     uint64_t term;
 
@@ -112,7 +114,7 @@ static bool is_past(struct cluster *c, uint32_t i)
 
 void barrier_tick(struct cluster *c, uint64_t now_ms)
 {
-    struct barrier *b = &c->reconciler->barrier;
+    struct barrier *b = &c->membership->reconciler->barrier;
     uint64_t wanted = __atomic_load_n(&b->requested, __ATOMIC_ACQUIRE);
     uint32_t n_done = 0;
 

@@ -41,8 +41,8 @@
 
 static bool may_warn(struct cluster *c, uint64_t now_ms)
 {
-    if (now_ms < c->next_warning_ms) return false;
-    c->next_warning_ms = now_ms + WARN_EVERY_MS;
+    if (now_ms < c->membership->next_warning_ms) return false;
+    c->membership->next_warning_ms = now_ms + WARN_EVERY_MS;
     return true;
 }
 
@@ -79,7 +79,8 @@ static struct survey survey_peers(struct cluster *c, uint64_t now_ms)
 {
     struct survey s = {.n_empty = 1, .n_votes = 1, .first = !c->settings.labels.is_reader};
 
-    for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++) {
+    for (const struct peer *peer = c->transport->peers;
+         peer < c->transport->peers + cluster_n_peers(c); peer++) {
         if (!peer_is_linked(peer)) continue;
         s.busy |= peer->bootstrap != BOOTSTRAP_NONE;
         s.n_votes += peer_is_ours(c, peer);
@@ -114,7 +115,7 @@ static bool are_enough(struct cluster *c, uint32_t n, uint64_t now_ms)
     if (n < c->settings.expect || 2 * n <= n_all) return false;
     /* An orchestrator lists every node, including this one. Without its list, a node that was added
      * with cluster.expect = 1 would form a second cluster. */
-    if (c->settings.discovers_labels && c->n_discovered == 0) {
+    if (c->settings.discovers_labels && c->membership->n_discovered == 0) {
         if (may_warn(c, now_ms))
             LOG_WARN("cluster", "cannot bootstrap yet: discovery has not listed any node, and a "
                                 "cluster may already exist. Check the log for discovery errors");
@@ -141,7 +142,7 @@ static void cast_vote(struct cluster *c, const struct peer *bootstrap_node, uint
     if (!cluster_file_update(c, CLUSTER_FILE_ACCEPTED, &next)) return;
     LOG_INFO("cluster", "bootstrap started: the bootstrap node is '%s'",
              bootstrap_node != NULL ? bootstrap_node->name : c->wal_node->node_id);
-    c->next_warning_ms = now_ms + WARN_EVERY_MS;
+    c->membership->next_warning_ms = now_ms + WARN_EVERY_MS;
 }
 
 static void withdraw_vote(struct cluster *c)
@@ -165,8 +166,8 @@ void bootstrap_vote_seen(struct cluster *c, struct peer *peer)
 
 void bootstrap_receive_release(struct cluster *c, const struct peer *peer, struct loom_slice id)
 {
-    if (c->identity_file->state == CLUSTER_FILE_ACCEPTED && bootstrap_node_of(c->id) == peer->id &&
-        slice_equal(id, slice_of(c->id, 16)))
+    if (c->membership->identity_file->state == CLUSTER_FILE_ACCEPTED &&
+        bootstrap_node_of(c->id) == peer->id && slice_equal(id, slice_of(c->id, 16)))
         withdraw_vote(c);
 }
 
@@ -189,17 +190,18 @@ static void inspect_raft_logs(struct cluster *c)
         pthread_mutex_unlock(&group->lock);
     }
 
-    c->wal_examined = true;
-    for (uint32_t i = 0; i < cluster_n_peers(c); i++) log_loss_send_state(c, &c->peers[i]);
-    if (c->identity_file->state != CLUSTER_FILE_NOTHING) return;
+    c->membership->wal_examined = true;
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        log_loss_send_state(c, &c->transport->peers[i]);
+    if (c->membership->identity_file->state != CLUSTER_FILE_NOTHING) return;
     if (empty) {
         cluster_file_publish(c);
     } else if (sole_voter) { /* The data comes from a standalone node, which needs no votes. */
         struct cluster_file next = cluster_file_with_new_id(c);
 
-        next.single_until = c->recovered;
+        next.single_until = c->membership->recovered;
         /* If the file cannot be written, the next tick tries again. */
-        c->wal_examined = cluster_file_update(c, CLUSTER_FILE_FORMED, &next);
+        c->membership->wal_examined = cluster_file_update(c, CLUSTER_FILE_FORMED, &next);
     } else {
         error_set(&error, LOOM_E_CORRUPT,
                   "missing cluster file: %s/cluster does not exist, but the Raft groups have other "
@@ -269,7 +271,7 @@ static bool may_open(struct cluster *c)
          node++)
         all_reachable &= node->id == c->wal_node->self || peer_reachable(peer_of_id(c, node->id));
     for (uint32_t i = 0; may && i < wal_node_n_ids(c->wal_node); i++) {
-        const struct report *report = &c->reconciler->reports[i];
+        const struct report *report = &c->membership->reconciler->reports[i];
         enum plan_step step = report->plan.step;
 
         may = report_is_current(c, report) && step != PLAN_WAIT_COMMIT && report->n_voters > 0 &&
@@ -287,47 +289,50 @@ static void open_cluster(struct cluster *c)
     id_text(c->id, id);
     if (cluster_file_update(c, CLUSTER_FILE_STARTED, NULL))
         LOG_INFO("cluster", "cluster formed: id %s, %u groups with %u replicas each", id,
-                 c->identity_file->n_groups, c->identity_file->replicas);
+                 c->membership->identity_file->n_groups, c->membership->identity_file->replicas);
 }
 
 /* ---- periodic work --------------------------------------------------------------------------- */
 
 static bool may_bootstrap(struct cluster *c, const struct survey *s, uint64_t now_ms)
 {
-    if (s->busy || now_ms < c->listen_until_ms) return false;
+    if (s->busy || now_ms < c->membership->listen_until_ms) return false;
     return are_enough(c, s->n_empty, now_ms) && s->first;
 }
 
 void bootstrap_tick(struct cluster *c, uint64_t now_ms)
 {
-    if (!c->wal_examined) {
-        c->listen_until_ms = now_ms + LISTEN_MS;
-        if (c->identity_file->state != CLUSTER_FILE_NOTHING)
-            c->next_warning_ms = now_ms + WARN_EVERY_MS;
+    if (!c->membership->wal_examined) {
+        c->membership->listen_until_ms = now_ms + LISTEN_MS;
+        if (c->membership->identity_file->state != CLUSTER_FILE_NOTHING)
+            c->membership->next_warning_ms = now_ms + WARN_EVERY_MS;
         inspect_raft_logs(c);
     }
-    bool is_bootstrap_node = c->identity_file->state == CLUSTER_FILE_ACCEPTED &&
+    bool is_bootstrap_node = c->membership->identity_file->state == CLUSTER_FILE_ACCEPTED &&
                              bootstrap_node_of(c->id) == c->wal_node->self;
 
     /* A node in state CLUSTER_FILE_FORMED has data or soon will, so it must not join another
      * cluster. */
-    bool may_join = !is_bootstrap_node && c->identity_file->state != CLUSTER_FILE_FORMED;
+    bool may_join =
+        !is_bootstrap_node && c->membership->identity_file->state != CLUSTER_FILE_FORMED;
 
-    if (may_join && (c->pristine || bootstrap_state(c) != BOOTSTRAP_NONE)) join_tick(c, now_ms);
+    if (may_join && (c->membership->pristine || bootstrap_state(c) != BOOTSTRAP_NONE))
+        join_tick(c, now_ms);
     if (bootstrap_state(c) == BOOTSTRAP_FORMED) return;
     const struct survey s = survey_peers(c, now_ms);
 
-    if (c->pristine && !s.formed) {
+    if (c->membership->pristine && !s.formed) {
         if (s.bootstrap_node != NULL || may_bootstrap(c, &s, now_ms))
             cast_vote(c, s.bootstrap_node, now_ms);
     } else if (is_bootstrap_node) {
         if (s.formed || s.rival) withdraw_vote(c);
-        else if (now_ms >= c->listen_until_ms && are_enough(c, s.n_votes, now_ms))
+        else if (now_ms >= c->membership->listen_until_ms && are_enough(c, s.n_votes, now_ms))
             cluster_file_update(c, CLUSTER_FILE_FORMED, NULL);
-    } else if (c->identity_file->state == CLUSTER_FILE_JOINED && (s.ours_formed || may_open(c))) {
+    } else if (c->membership->identity_file->state == CLUSTER_FILE_JOINED &&
+               (s.ours_formed || may_open(c))) {
         open_cluster(c);
     }
-    if (c->identity_file->state == CLUSTER_FILE_FORMED) begin_groups(c);
+    if (c->membership->identity_file->state == CLUSTER_FILE_FORMED) begin_groups(c);
     if (bootstrap_state(c) == BOOTSTRAP_ACCEPTED && may_warn(c, now_ms))
         LOG_WARN("cluster",
                  "cannot open the cluster to clients yet: bootstrap node %016" PRIx64

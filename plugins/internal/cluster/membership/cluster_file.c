@@ -167,15 +167,15 @@ int cluster_file_open(struct cluster *c, struct error *error)
                              "invalid node.id '%s': the name of a cluster node must not contain "
                              "spaces or control characters",
                              c->wal_node->node_id);
-    c->identity_file = mem_zalloc(MEM_OTHER, sizeof *c->identity_file);
-    if (c->identity_file == NULL)
+    c->membership->identity_file = mem_zalloc(MEM_OTHER, sizeof *c->membership->identity_file);
+    if (c->membership->identity_file == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot load the cluster file: out of memory");
-    rc = cluster_file_read(c->wal_node, c->identity_file, error);
+    rc = cluster_file_read(c->wal_node, c->membership->identity_file, error);
     if (rc == 0) cluster_file_publish(c);
     return rc;
 }
 
-void cluster_file_close(struct cluster *c) { mem_free(MEM_OTHER, c->identity_file); }
+void cluster_file_close(struct cluster *c) { mem_free(MEM_OTHER, c->membership->identity_file); }
 
 /* cluster_file_write() replaces the file and returns true on success. If the write fails and a
  * restart could find either version, the node shuts down, because the state that it reports to
@@ -203,7 +203,7 @@ static bool cluster_file_write(struct cluster *c, const struct cluster_file *fil
 void cluster_file_publish(struct cluster *c)
 {
     static const uint8_t none[16];
-    const struct cluster_file *file = c->identity_file;
+    const struct cluster_file *file = c->membership->identity_file;
     bool has_id = file->state != CLUSTER_FILE_NOTHING && file->state != CLUSTER_FILE_DETACHED;
     bool open = file->state == CLUSTER_FILE_STARTED;
     const uint8_t *id = has_id ? file->id : none;
@@ -213,12 +213,13 @@ void cluster_file_publish(struct cluster *c)
     /* Once this node is a member, other threads read c->id without a lock, so an unchanged id must
      * not be rewritten. */
     if (memcmp(c->id, id, 16) != 0) memcpy(c->id, id, 16);
-    STORE_RELAXED(c->pristine, file->state == CLUSTER_FILE_NOTHING && c->wal_examined);
+    STORE_RELAXED(c->membership->pristine,
+                  file->state == CLUSTER_FILE_NOTHING && c->membership->wal_examined);
     /* A file with an unsupported version remains after all members were upgraded at once. */
-    __atomic_store_n(&c->protocol,
+    __atomic_store_n(&c->transport->protocol,
                      file->protocol > PROTOCOL_OLDEST ? file->protocol : PROTOCOL_OLDEST,
                      __ATOMIC_RELEASE);
-    epochs_raise(&c->wal_node->epochs, EPOCH_OWN_SET, PROTOCOL_EPOCH(c->protocol));
+    epochs_raise(&c->wal_node->epochs, EPOCH_OWN_SET, PROTOCOL_EPOCH(c->transport->protocol));
     for (uint32_t i = EPOCH_OWN_SET + 1; i < EPOCH_SETS_MAX; i++)
         epochs_raise(&c->wal_node->epochs, i, file->epochs.of[i]);
     __atomic_store_n(&c->belongs, open || file->state == CLUSTER_FILE_JOINED, __ATOMIC_RELEASE);
@@ -227,12 +228,12 @@ void cluster_file_publish(struct cluster *c)
                      : has_id ? BOOTSTRAP_ACCEPTED
                               : BOOTSTRAP_NONE,
                      __ATOMIC_RELEASE);
-    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+    __atomic_store_n(&c->transport->gossip_soon, 1, __ATOMIC_RELEASE);
 }
 
 struct cluster_file cluster_file_with_new_id(const struct cluster *c)
 {
-    struct cluster_file next = *c->identity_file;
+    struct cluster_file next = *c->membership->identity_file;
 
     random_entropy(next.id, sizeof next.id);
     next.n_groups = c->wal_node->map.n_initial;
@@ -243,13 +244,14 @@ struct cluster_file cluster_file_with_new_id(const struct cluster *c)
 bool cluster_file_update(struct cluster *c, enum cluster_file_state state,
                          const struct cluster_file *next)
 {
-    struct cluster_file file = next != NULL ? *next : *c->identity_file;
+    struct cluster_file file = next != NULL ? *next : *c->membership->identity_file;
 
     file.state = state;
     file.has_stale_epochs = false;
     /* A new cluster uses the newest protocol from its first entry. The bootstrap node chooses it
      * once it has its votes, because all expected nodes are then connected. */
-    if (state == CLUSTER_FILE_FORMED && c->identity_file->state == CLUSTER_FILE_ACCEPTED)
+    if (state == CLUSTER_FILE_FORMED &&
+        c->membership->identity_file->state == CLUSTER_FILE_ACCEPTED)
         file.protocol = agreement_of_voters(c);
     if (state == CLUSTER_FILE_JOINED) file.protocol = agreement_of_peers(c, file.id);
     /* The epochs of plugins are activated only now. Earlier, the bootstrap node would decide for
@@ -261,54 +263,57 @@ bool cluster_file_update(struct cluster *c, enum cluster_file_state state,
         file.epochs = agreed.epochs;
     }
     if (!cluster_file_write(c, &file)) return false;
-    *c->identity_file = file;
+    *c->membership->identity_file = file;
     cluster_file_publish(c);
     return true;
 }
 
 void cluster_file_adopt_replicas(struct cluster *c, uint64_t now_ms)
 {
-    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->next_protocol_ms) return;
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->membership->next_protocol_ms) return;
     pthread_mutex_lock(&c->lock);
     uint32_t replicas = memcmp(c->members->cluster, c->id, 16) == 0 ? c->members->replicas : 0;
     pthread_mutex_unlock(&c->lock);
-    if (replicas == 0 || replicas == c->identity_file->replicas) return;
-    struct cluster_file next = *c->identity_file;
+    if (replicas == 0 || replicas == c->membership->identity_file->replicas) return;
+    struct cluster_file next = *c->membership->identity_file;
 
     next.replicas = replicas;
     if (!cluster_file_update(c, CLUSTER_FILE_STARTED, &next))
-        c->next_protocol_ms = now_ms + RETRY_MS;
+        c->membership->next_protocol_ms = now_ms + RETRY_MS;
 }
 
 /* is_settled() returns true if the versions in `best` are already in the file. */
 static bool is_settled(const struct cluster *c, const struct agreement *best)
 {
-    return c->identity_file->protocol >= best->protocol && !c->identity_file->has_stale_epochs &&
-           memcmp(&c->identity_file->epochs.of[1], &best->epochs.of[1], EPOCH_SETS_MAX - 1) == 0;
+    return c->membership->identity_file->protocol >= best->protocol &&
+           !c->membership->identity_file->has_stale_epochs &&
+           memcmp(&c->membership->identity_file->epochs.of[1], &best->epochs.of[1],
+                  EPOCH_SETS_MAX - 1) == 0;
 }
 
 void protocol_tick(struct cluster *c, uint64_t now_ms)
 {
-    const struct agreement before = {c->identity_file->protocol, c->identity_file->epochs};
+    const struct agreement before = {c->membership->identity_file->protocol,
+                                     c->membership->identity_file->epochs};
     struct agreement agreed = {protocol_newest(), *epochs_newest()};
 
-    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->next_protocol_ms ||
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->membership->next_protocol_ms ||
         is_settled(c, &agreed))
         return;
     agreed = agreement_now(c, c->id);
     if (is_settled(c, &agreed)) return;
     if (!cluster_file_update(c, CLUSTER_FILE_STARTED, NULL)) {
-        c->next_protocol_ms = now_ms + RETRY_MS;
+        c->membership->next_protocol_ms = now_ms + RETRY_MS;
         return;
     }
-    if (c->protocol != before.protocol)
+    if (c->transport->protocol != before.protocol)
         LOG_INFO("cluster",
                  "peer protocol upgraded: all members support version %u. Nodes with older "
                  "releases can no longer connect",
-                 c->protocol);
+                 c->transport->protocol);
     for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
-        if (c->identity_file->epochs.of[i] != before.epochs.of[i])
+        if (c->membership->identity_file->epochs.of[i] != before.epochs.of[i])
             LOG_INFO("cluster",
                      "command plugin epoch activated: all members support epoch %u of plugin %s",
-                     c->identity_file->epochs.of[i], epoch_set_at(i)->name);
+                     c->membership->identity_file->epochs.of[i], epoch_set_at(i)->name);
 }

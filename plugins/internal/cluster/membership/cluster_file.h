@@ -19,7 +19,7 @@
 #define PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_CLUSTER_FILE_H
 
 #include "core/base/pack.h"
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/membership/membership_layer.h"
 
 enum cluster_file_state {
     CLUSTER_FILE_NOTHING,
@@ -47,7 +47,7 @@ struct cluster_file {
 /* cluster_file_check_protocol() returns LOOM_E_CONFIG if the file in `dir` records a peer protocol
  * that is too new. It only reads, and leaves all other faults to cluster_file_open(). */
 int cluster_file_check_protocol(const char *dir, struct error *error);
-/* cluster_file_open() reads the file into c->identity_file. A missing file yields
+/* cluster_file_open() reads the file into c->membership->identity_file. A missing file yields
  * CLUSTER_FILE_NOTHING.
  * Errors: LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM, or LOOM_E_CONFIG for an invalid node.id. */
 int cluster_file_open(struct cluster *c, struct error *error);

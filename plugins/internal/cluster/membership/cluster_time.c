@@ -3,6 +3,7 @@
 
 #include "core/base/clock.h"
 #include "plugins/internal/cluster/group/member.h"
+#include "plugins/internal/cluster/membership/membership_layer.h"
 
 #define TIME_INTERVAL_MS 250
 #define WINDOW_MS 1000
@@ -25,8 +26,9 @@ int cluster_time_receive(struct cluster *c, struct loom_slice payload, uint64_t 
                          "invalid time message from peer: wrong size or value out of range");
     int64_t offset_ms = (int64_t)(leader_ms - boot_ms);
 
-    if (c->time.since_ms == 0 || offset_ms > c->time.offset_ms) c->time.offset_ms = offset_ms;
-    if (c->time.since_ms == 0) c->time.since_ms = boot_ms;
+    if (c->membership->time.since_ms == 0 || offset_ms > c->membership->time.offset_ms)
+        c->membership->time.offset_ms = offset_ms;
+    if (c->membership->time.since_ms == 0) c->membership->time.since_ms = boot_ms;
     return 0;
 }
 
@@ -34,8 +36,9 @@ static void cluster_time_broadcast(struct cluster *c, uint64_t steady_ms, uint64
 {
     char at[sizeof steady_ms];
 
-    if (boot_ms < c->time.next_send_ms || bootstrap_state(c) != BOOTSTRAP_FORMED) return;
-    c->time.next_send_ms = boot_ms + TIME_INTERVAL_MS;
+    if (boot_ms < c->membership->time.next_send_ms || bootstrap_state(c) != BOOTSTRAP_FORMED)
+        return;
+    c->membership->time.next_send_ms = boot_ms + TIME_INTERVAL_MS;
     le_put(at, steady_ms, sizeof at);
     peers_send_control_all(c, LINK_TIME, slice_of(at, sizeof at));
 }
@@ -46,14 +49,14 @@ int64_t cluster_time_tick(struct cluster *c, uint64_t steady_ms, uint64_t boot_m
     uint64_t target_ms = steady_ms, timestamp_ms = 0;
 
     if (__atomic_load_n(&groups[0].member, __ATOMIC_ACQUIRE) != NULL && member_leads(&groups[0])) {
-        c->time.since_ms = 0;
+        c->membership->time.since_ms = 0;
         cluster_time_broadcast(c, steady_ms, boot_ms);
-    } else if (c->time.since_ms != 0) {
-        uint64_t leader_ms = boot_ms + (uint64_t)c->time.offset_ms;
-        bool over = boot_ms - c->time.since_ms >= WINDOW_MS;
+    } else if (c->membership->time.since_ms != 0) {
+        uint64_t leader_ms = boot_ms + (uint64_t)c->membership->time.offset_ms;
+        bool over = boot_ms - c->membership->time.since_ms >= WINDOW_MS;
 
         if (over || leader_ms > steady_ms) target_ms = leader_ms;
-        if (over) c->time.since_ms = 0;
+        if (over) c->membership->time.since_ms = 0;
     }
     DATA_GROUPS_EACH (i, c->wal_node)
         if (LOAD_RELAXED(groups[i].log.clock_ms) > timestamp_ms)

@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "core/base/log.h"
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/membership/membership_layer.h"
 
 #define COMPARE_EVERY_MS 200u
 /* A step is limited, because a pause of this process shows nothing about the others. */
@@ -10,7 +10,7 @@
 
 uint64_t fitness_encode(const struct cluster *c)
 {
-    const struct fitness_report *r = &c->fitness.own;
+    const struct fitness_report *r = &c->membership->fitness.own;
 
     return (uint64_t)r->is_withdrawn << 41 | (uint64_t)r->is_on_probation << 40 |
            (uint64_t)r->n_unserved << 24 | (uint64_t)r->n_databases << 16 | fitness_penalty(r);
@@ -19,7 +19,7 @@ uint64_t fitness_encode(const struct cluster *c)
 void fitness_receive(struct cluster *c, const struct peer *peer, uint64_t encoded)
 {
     pthread_mutex_lock(&c->lock);
-    c->fitness.peers[peer->index] =
+    c->membership->fitness.peers[peer->index] =
         (struct fitness_report){.is_withdrawn = encoded >> 41 & 1,
                                 .is_on_probation = encoded >> 40 & 1,
                                 .n_unserved = (uint16_t)(encoded >> 24),
@@ -41,22 +41,23 @@ static uint32_t accumulate(uint32_t ms, bool holds, uint32_t step_ms, uint32_t l
 
 bool fitness_has_lower_penalty(const struct cluster *c, const struct peer *peer)
 {
-    return peer_reachable(peer) &&
-           fitness_penalty(&c->fitness.peers[peer->index]) < fitness_penalty(&c->fitness.own);
+    return peer_reachable(peer) && fitness_penalty(&c->membership->fitness.peers[peer->index]) <
+                                       fitness_penalty(&c->membership->fitness.own);
 }
 
 bool fitness_is_fitter(const struct cluster *c, const struct peer *peer)
 {
     return fitness_has_lower_penalty(c, peer) &&
-           c->fitness.fitter_ms[peer->index] == FITNESS_YIELD_MS;
+           c->membership->fitness.fitter_ms[peer->index] == FITNESS_YIELD_MS;
 }
 
 static void compare_penalties(struct cluster *c, uint32_t step_ms, uint64_t now_ms)
 {
-    struct fitness *f = &c->fitness;
+    struct fitness *f = &c->membership->fitness;
     bool is_worse = false, yields = false;
 
-    for (const struct peer *peer = c->peers; peer < c->peers + c->n_peers; peer++) {
+    for (const struct peer *peer = c->transport->peers;
+         peer < c->transport->peers + c->transport->n_peers; peer++) {
         const struct members_node *member =
             fitness_has_lower_penalty(c, peer) ? members_find(c->members, peer->id) : NULL;
         bool is_lower = member != NULL && !member->labels.is_reader;
@@ -82,7 +83,7 @@ static uint32_t shortfall_of(const struct fitness_report *report)
 
 static void compare_shortfalls(struct cluster *c, uint32_t step_ms)
 {
-    struct fitness *f = &c->fitness;
+    struct fitness *f = &c->membership->fitness;
     uint32_t n = 0, n_better = 0, n_substitutes = 0;
 
     for (const struct members_node *at = c->members->all; at < c->members->all + c->members->n;
@@ -110,7 +111,7 @@ static void compare_shortfalls(struct cluster *c, uint32_t step_ms)
 
 static void measure_own(struct cluster *c, const struct cluster_view *view)
 {
-    struct fitness *f = &c->fitness;
+    struct fitness *f = &c->membership->fitness;
     bool serves = view->ready && !f->faults.is_unready && !f->faults.lacks_users;
 
     f->own.n_unserved = serves ? (uint16_t)view->n_unserved : UINT16_MAX;
@@ -126,7 +127,7 @@ static void measure_own(struct cluster *c, const struct cluster_view *view)
 
 static void log_changes(const struct cluster *c, const struct fitness_report *old)
 {
-    const struct fitness_report *own = &c->fitness.own;
+    const struct fitness_report *own = &c->membership->fitness.own;
 
     if (own->is_on_probation && !old->is_on_probation)
         LOG_WARN("cluster",
@@ -141,7 +142,7 @@ static void log_changes(const struct cluster *c, const struct fitness_report *ol
 
 bool fitness_tick(struct cluster *c, uint64_t now_ms)
 {
-    struct fitness *f = &c->fitness;
+    struct fitness *f = &c->membership->fitness;
     struct cluster_view view;
 
     if (now_ms < f->ran_ms + COMPARE_EVERY_MS) return false;
@@ -166,8 +167,8 @@ bool fitness_tick(struct cluster *c, uint64_t now_ms)
 void fitness_set_faults(struct cluster *c, struct node_faults faults, bool is_retry)
 {
     pthread_mutex_lock(&c->lock);
-    c->fitness.faults = faults;
-    if (is_retry) c->fitness.probation_until_ms = 0;
+    c->membership->fitness.faults = faults;
+    if (is_retry) c->membership->fitness.probation_until_ms = 0;
     pthread_mutex_unlock(&c->lock);
 }
 
@@ -177,8 +178,8 @@ struct fitness_report fitness_of(struct cluster *c, uint64_t id)
     struct fitness_report report = {0};
 
     pthread_mutex_lock(&c->lock);
-    if (id == c->wal_node->self) report = c->fitness.own;
-    else if (peer != NULL) report = c->fitness.peers[peer->index];
+    if (id == c->wal_node->self) report = c->membership->fitness.own;
+    else if (peer != NULL) report = c->membership->fitness.peers[peer->index];
     pthread_mutex_unlock(&c->lock);
     return report;
 }
@@ -186,15 +187,18 @@ struct fitness_report fitness_of(struct cluster *c, uint64_t id)
 bool fitness_is_impaired(struct cluster *c)
 {
     pthread_mutex_lock(&c->lock);
-    bool is_impaired = c->fitness.is_impaired;
+    bool is_impaired = c->membership->fitness.is_impaired;
 
     pthread_mutex_unlock(&c->lock);
     return is_impaired;
 }
 
-void fitness_request_retry(struct cluster *c) { STORE_RELAXED(c->fitness.wants_retry, true); }
+void fitness_request_retry(struct cluster *c)
+{
+    STORE_RELAXED(c->membership->fitness.wants_retry, true);
+}
 
 bool fitness_take_retry(struct cluster *c)
 {
-    return __atomic_exchange_n(&c->fitness.wants_retry, false, __ATOMIC_RELAXED);
+    return __atomic_exchange_n(&c->membership->fitness.wants_retry, false, __ATOMIC_RELAXED);
 }

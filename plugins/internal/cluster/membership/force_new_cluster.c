@@ -53,13 +53,13 @@ static const struct sm_state states[] = {
 
 bool force_is_new_cluster(const struct cluster *c)
 {
-    return c->identity_file->state == CLUSTER_FILE_DETACHED;
+    return c->membership->identity_file->state == CLUSTER_FILE_DETACHED;
 }
 
 bool force_is_sole_voter(const struct cluster *c, uint32_t group)
 {
-    return force_is_new_cluster(c) ||
-           (group < WAL_NODE_IDS_MAX && group_set_has(&c->identity_file->forced, group));
+    return force_is_new_cluster(c) || (group < WAL_NODE_IDS_MAX &&
+                                       group_set_has(&c->membership->identity_file->forced, group));
 }
 
 static int force_write(struct cluster *c, enum cluster_file_state state,
@@ -74,7 +74,7 @@ int force_new_cluster(struct cluster *c, struct error *error)
 {
     struct cluster_file next = cluster_file_with_new_id(c);
 
-    if (next.state == CLUSTER_FILE_NOTHING) next.single_until = c->recovered;
+    if (next.state == CLUSTER_FILE_NOTHING) next.single_until = c->membership->recovered;
     return force_write(c, CLUSTER_FILE_DETACHED, &next, error);
 }
 
@@ -82,7 +82,7 @@ int force_new_cluster(struct cluster *c, struct error *error)
  * cluster id does not change. */
 static int force_sole_voter(struct cluster *c, const struct group_set *groups, struct error *error)
 {
-    struct cluster_file next = *c->identity_file;
+    struct cluster_file next = *c->membership->identity_file;
 
     next.forced = *groups;
     return force_write(c, CLUSTER_FILE_STARTED, &next, error);
@@ -103,7 +103,8 @@ int force_command(struct cluster *c, char *at, struct error *error)
     pthread_mutex_lock(&c->lock);
     command.epoch = c->members->epoch;
     /* Without the file `members`, only the log has the overrides. A restored backup keeps none. */
-    if (c->members->record.bytes > 0 && c->identity_file->single_until != c->recovered)
+    if (c->members->record.bytes > 0 &&
+        c->membership->identity_file->single_until != c->membership->recovered)
         command.record = settings_record_bytes(&c->members->record);
     for (uint32_t i = 0; i < c->members->n; i++)
         n_others += c->members->all[i].id != c->wal_node->self;
@@ -339,7 +340,7 @@ static int check_self(struct cluster *c, struct error *error)
             error, LOOM_E_STATE,
             "unsafe recovery refused: every group has a leader, so no majority is lost. To replace "
             "a member, use loomctl cluster remove and start a new node");
-    if (!election_wait_elapsed(c, LOAD_RELAXED(c->force.leaderless_ms)))
+    if (!election_wait_elapsed(c, LOAD_RELAXED(c->membership->force.leaderless_ms)))
         return error_set(error, LOOM_E_BUSY,
                          "unsafe recovery refused: a leader was lost only recently, and an "
                          "election may still succeed. Try again in a few seconds");
@@ -375,7 +376,7 @@ static int check_membership_group(struct cluster *c, struct error *error)
     }
     pthread_mutex_unlock(&c->lock);
     if (2 * n_present <= membership.n_voters &&
-        election_wait_elapsed(c, LOAD_RELAXED(c->force.membership_leaderless_ms)))
+        election_wait_elapsed(c, LOAD_RELAXED(c->membership->force.membership_leaderless_ms)))
         return 0;
     return error_set(error, LOOM_E_BUSY,
                      "unsafe recovery refused: the membership group has no leader but may still "
@@ -397,8 +398,9 @@ static int check_all(struct cluster *c, bool partial, bool only_check, struct gr
     if (rc != 0 || partial) return rc;
     rc = check_groups(c, error);
     for (uint32_t i = 0; rc == 0 && i < cluster_n_peers(c); i++)
-        if (peer_is_present(&c->peers[i]) && c->peers[i].bootstrap == BOOTSTRAP_FORMED)
-            rc = check_peer(c, &c->peers[i], error);
+        if (peer_is_present(&c->transport->peers[i]) &&
+            c->transport->peers[i].bootstrap == BOOTSTRAP_FORMED)
+            rc = check_peer(c, &c->transport->peers[i], error);
     return rc;
 }
 
@@ -406,8 +408,8 @@ static int force_begin(struct cluster *c, struct error *error)
 {
     enum force_state idle = FORCE_IDLE;
 
-    if (__atomic_compare_exchange_n(&c->force.state, &idle, FORCE_CHECKING, false, __ATOMIC_ACQ_REL,
-                                    __ATOMIC_ACQUIRE))
+    if (__atomic_compare_exchange_n(&c->membership->force.state, &idle, FORCE_CHECKING, false,
+                                    __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE))
         return 0;
     return error_set(error, LOOM_E_BUSY,
                      "unsafe recovery refused: another request is in progress. If the node does "
@@ -417,10 +419,10 @@ static int force_begin(struct cluster *c, struct error *error)
 static void force_decide(struct cluster *c, bool is_granted, const struct group_set *groups,
                          bool restarts_empty)
 {
-    c->force.groups = *groups;
-    c->force.restarts_empty = restarts_empty;
-    c->force.granted_ms = LOAD_RELAXED(c->now_ms) | 1;
-    SM_MOVE(states, c->force.state, is_granted ? FORCE_GRANTED : FORCE_IDLE);
+    c->membership->force.groups = *groups;
+    c->membership->force.restarts_empty = restarts_empty;
+    c->membership->force.granted_ms = LOAD_RELAXED(c->now_ms) | 1;
+    SM_MOVE(states, c->membership->force.state, is_granted ? FORCE_GRANTED : FORCE_IDLE);
     if (is_granted) cluster_wake(c);
 }
 
@@ -473,11 +475,11 @@ int cluster_check_restart_lost(struct cluster *c, struct lost_groups *ret, struc
  * from the old cluster are rejected from now on. The Raft groups change at the next start. */
 static bool force_save(struct cluster *c)
 {
-    uint32_t n = group_set_count(&c->force.groups);
+    uint32_t n = group_set_count(&c->membership->force.groups);
     struct error error;
 
-    if ((n > 0 ? force_sole_voter(c, &c->force.groups, &error) : force_new_cluster(c, &error)) !=
-        0) {
+    if ((n > 0 ? force_sole_voter(c, &c->membership->force.groups, &error)
+               : force_new_cluster(c, &error)) != 0) {
         LOG_ERROR("cluster", "%s", error.text);
         return false;
     }
@@ -504,28 +506,30 @@ static void watch_leaders(struct cluster *c, uint64_t now_ms)
 {
     bool all_led;
 
-    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->force.next_notify_ms) return;
-    c->force.next_notify_ms = now_ms + SEND_INTERVAL_MS;
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->membership->force.next_notify_ms)
+        return;
+    c->membership->force.next_notify_ms = now_ms + SEND_INTERVAL_MS;
     all_led = all_groups_have_leaders(c);
-    track_leaderless(&c->force.leaderless_ms, all_led, now_ms);
-    track_leaderless(&c->force.membership_leaderless_ms,
+    track_leaderless(&c->membership->force.leaderless_ms, all_led, now_ms);
+    track_leaderless(&c->membership->force.membership_leaderless_ms,
                      all_led || cluster_is_led(c, wal_node_membership_id(c->wal_node)), now_ms);
     if (!all_led) send_log_ends(c);
 }
 
 void force_tick(struct cluster *c, uint64_t now_ms)
 {
-    enum force_state state = __atomic_load_n(&c->force.state, __ATOMIC_ACQUIRE);
+    enum force_state state = __atomic_load_n(&c->membership->force.state, __ATOMIC_ACQUIRE);
     struct error error;
 
     if (state == FORCE_IDLE || state == FORCE_CHECKING) watch_leaders(c, now_ms);
     lost_groups_confirm(c);
     if (state == FORCE_GRANTED) {
-        if (c->force.restarts_empty) lost_groups_restart(c, &c->force.groups);
-        state = !c->force.restarts_empty && force_save(c) ? FORCE_SAVED : FORCE_IDLE;
-        SM_MOVE(states, c->force.state, state);
+        if (c->membership->force.restarts_empty)
+            lost_groups_restart(c, &c->membership->force.groups);
+        state = !c->membership->force.restarts_empty && force_save(c) ? FORCE_SAVED : FORCE_IDLE;
+        SM_MOVE(states, c->membership->force.state, state);
     }
-    if (state != FORCE_SAVED || now_ms < c->force.granted_ms + EXIT_DELAY_MS) return;
+    if (state != FORCE_SAVED || now_ms < c->membership->force.granted_ms + EXIT_DELAY_MS) return;
     error_set(&error, LOOM_E_STATE,
               "unsafe recovery prepared in %s: the lost members will be removed at the next start. "
               "Restart this node",

@@ -47,20 +47,22 @@ static void update_leaders(struct cluster *c, const struct peer *peer, struct un
     }
     pthread_mutex_lock(&c->lock);
     for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++)
-        if (c->leaders[i].id == peer->id && !leads[i]) leader_set(c, i, c->leaders[i].term, 0);
+        if (c->transport->leaders[i].id == peer->id && !leads[i])
+            leader_set(c, i, c->transport->leaders[i].term, 0);
     pthread_mutex_unlock(&c->lock);
 }
 
 static size_t write_gossip(struct cluster *c, char *at, size_t capacity)
 {
     struct pack p = pack_into(at, capacity);
-    bool leaves = LOAD_RELAXED(c->stopping) || reconciler_drained(c);
-    uint32_t flags = (leaves ? FLAG_STOPPING : 0) | (LOAD_RELAXED(c->pristine) ? GOSSIP_EMPTY : 0);
+    bool leaves = LOAD_RELAXED(c->membership->stopping) || reconciler_drained(c);
+    uint32_t flags =
+        (leaves ? FLAG_STOPPING : 0) | (LOAD_RELAXED(c->membership->pristine) ? GOSSIP_EMPTY : 0);
     char *n_at;
     uint16_t n = 0;
 
-    pack_u8(&p, (uint8_t)(flags | (LOAD_RELAXED(c->stopping) ? GOSSIP_EXITING : 0)));
-    pack_u16(&p, (uint16_t)c->protocol);
+    pack_u8(&p, (uint8_t)(flags | (LOAD_RELAXED(c->membership->stopping) ? GOSSIP_EXITING : 0)));
+    pack_u16(&p, (uint16_t)c->transport->protocol);
     pack_u8(&p, (uint8_t)bootstrap_state(c));
     pack_bytes(&p, c->id, 16);
     pack_u64(&p, membership_table_epoch(c));
@@ -151,14 +153,16 @@ static void gossip_round(struct cluster *c, bool is_urgent, uint64_t now_ms)
     char at[GOSSIP_BYTES], fields[FIELDS_BYTES];
     struct loom_slice parts[4] = {slice_of(at, write_gossip(c, at, sizeof at)),
                                   slice_of(fields, write_fields(c, fields))};
-    bool is_beat = now_ms >= c->next_gossip_ms;
+    bool is_beat = now_ms >= c->membership->next_gossip_ms;
     uint64_t epoch = membership_table_epoch(c);
 
-    if (is_urgent) cadence_restart(&c->gossip, now_ms);
-    bool is_new = cadence_note(&c->gossip, parts, 2, now_ms);
+    if (is_urgent) cadence_restart(&c->membership->gossip, now_ms);
+    bool is_new = cadence_note(&c->membership->gossip, parts, 2, now_ms);
 
-    if (is_beat) c->next_gossip_ms = cadence_next_ms(c, now_ms, c->settings.heartbeat_ms);
-    for (struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++) {
+    if (is_beat)
+        c->membership->next_gossip_ms = cadence_next_ms(c, now_ms, c->settings.heartbeat_ms);
+    for (struct peer *peer = c->transport->peers; peer < c->transport->peers + cluster_n_peers(c);
+         peer++) {
         if (!peer_is_linked(peer)) continue;
         bool is_due = is_urgent || cadence_is_due(c, peer, now_ms);
 
@@ -175,17 +179,17 @@ static void gossip_round(struct cluster *c, bool is_urgent, uint64_t now_ms)
 
 uint64_t gossip_send(struct cluster *c, uint64_t now_ms)
 {
-    const struct peer *end = c->peers + cluster_n_peers(c);
-    bool is_urgent =
-        LOAD_RELAXED(c->gossip_soon) && __atomic_exchange_n(&c->gossip_soon, 0, __ATOMIC_ACQ_REL);
-    bool is_due = is_urgent || now_ms >= c->next_gossip_ms;
+    const struct peer *end = c->transport->peers + cluster_n_peers(c);
+    bool is_urgent = LOAD_RELAXED(c->transport->gossip_soon) &&
+                     __atomic_exchange_n(&c->transport->gossip_soon, 0, __ATOMIC_ACQ_REL);
+    bool is_due = is_urgent || now_ms >= c->membership->next_gossip_ms;
 
-    for (const struct peer *peer = c->peers; peer < end && !is_due; peer++)
+    for (const struct peer *peer = c->transport->peers; peer < end && !is_due; peer++)
         is_due = peer_is_linked(peer) && cadence_is_due(c, peer, now_ms);
     if (is_due) gossip_round(c, is_urgent, now_ms);
-    uint64_t next_ms = c->next_gossip_ms;
+    uint64_t next_ms = c->membership->next_gossip_ms;
 
-    for (const struct peer *peer = c->peers; peer < end; peer++)
+    for (const struct peer *peer = c->transport->peers; peer < end; peer++)
         if (peer_is_linked(peer) && peer->cadence.due_ms < next_ms) next_ms = peer->cadence.due_ms;
     return next_ms;
 }
@@ -209,11 +213,11 @@ static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, 
     uint64_t epoch;
 
     if (!cluster_belongs(c)) return 0;
-    if (peer->version < c->protocol)
+    if (peer->version < c->transport->protocol)
         return error_set(error, LOOM_E_INVALID,
                          "unsupported version of the peer protocol: '%s' supports version %u, "
                          "but the cluster requires %u. Upgrade that node",
-                         peer->name, peer->version, c->protocol);
+                         peer->name, peer->version, c->transport->protocol);
     if (agreement_check(c, peer->name, &peer->epochs, error) != 0) return LOOM_E_INVALID;
     if (peer->bootstrap == BOOTSTRAP_FORMED && !peer_is_ours(c, peer))
         return error_set(error, LOOM_E_INVALID,
@@ -259,7 +263,7 @@ int gossip_receive(struct cluster *c, struct peer *peer, struct loom_slice paylo
         return error_set(error, LOOM_E_INVALID, "invalid gossip message from peer (%zu bytes)",
                          payload.len);
     /* The peer's newer membership table may include this node, so retry the join now. */
-    if (epoch > peer->members_epoch) c->next_join_ms = 0;
+    if (epoch > peer->members_epoch) c->membership->next_join_ms = 0;
     if (epoch > peer->members_epoch || peer->suspected) cluster_disturb(c);
     pthread_mutex_lock(&c->lock);
     detector_heartbeat(&peer->detector, now_ms);

@@ -67,7 +67,9 @@ struct hello {
 
 static void remember_nonce(struct cluster *c, const uint8_t nonce[16])
 {
-    memcpy(c->nonces[c->next_nonce++ % (sizeof c->nonces / sizeof c->nonces[0])], nonce, 16);
+    memcpy(c->membership->nonces[c->membership->next_nonce++ %
+                                 (sizeof c->membership->nonces / sizeof c->membership->nonces[0])],
+           nonce, 16);
 }
 
 static void pack_hello_fields(const struct cluster *c, struct pack *p)
@@ -87,15 +89,15 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
 {
     const struct cluster_settings *s = &c->settings;
     const struct wal_node *w = c->wal_node;
-    uint32_t flags = (c->has_secret ? FLAG_SECRET : 0) | (s->lease ? FLAG_LEASE : 0) |
-                     (LOAD_RELAXED(c->pristine) ? FLAG_EMPTY : 0) |
+    uint32_t flags = (c->membership->has_secret ? FLAG_SECRET : 0) | (s->lease ? FLAG_LEASE : 0) |
+                     (LOAD_RELAXED(c->membership->pristine) ? FLAG_EMPTY : 0) |
                      (cluster_is_removed(c) ? FLAG_REMOVED : 0);
     struct pack p = pack_into(at, capacity);
 
     remember_nonce(c, nonce);
     pack_bytes(&p, MAGIC, 4);
     pack_u16(&p, protocol_newest());
-    pack_u16(&p, (uint16_t)LOAD_RELAXED(c->protocol));
+    pack_u16(&p, (uint16_t)LOAD_RELAXED(c->transport->protocol));
     pack_u16(&p, (uint16_t)flags);
     pack_u64(&p, w->self);
     pack_bytes(&p, w->uuid, 16);
@@ -111,10 +113,11 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
     pack_text(&p, s->host);
     uint8_t n_connected = 0;
 
-    for (uint32_t i = 0; i < c->n_peers; i++) n_connected += c->peers[i].link != PEER_DOWN;
+    for (uint32_t i = 0; i < c->transport->n_peers; i++)
+        n_connected += c->transport->peers[i].link != PEER_DOWN;
     pack_u8(&p, n_connected);
-    for (uint32_t i = 0; i < c->n_peers; i++)
-        if (c->peers[i].link != PEER_DOWN) pack_u64(&p, c->peers[i].id);
+    for (uint32_t i = 0; i < c->transport->n_peers; i++)
+        if (c->transport->peers[i].link != PEER_DOWN) pack_u64(&p, c->transport->peers[i].id);
     agreement_offer(c, &p);
     pack_u16(&p, 0);
     char *fields = p.at;
@@ -141,12 +144,12 @@ static int hello_parse(const struct cluster *c, struct loom_slice payload, struc
         return error_set(error, LOOM_E_INVALID,
                          "invalid hello message: the remote side is not a LoomCache node");
     ret->version = newest < protocol_newest() ? newest : protocol_newest();
-    if (ret->version < LOAD_RELAXED(c->protocol) || ret->version < oldest)
+    if (ret->version < LOAD_RELAXED(c->transport->protocol) || ret->version < oldest)
         return error_set(error, LOOM_E_INVALID,
                          "unsupported version of the peer protocol: the peer supports versions "
                          "%u to %u, and this node supports %u to %u. Upgrade one release at a "
                          "time",
-                         oldest, newest, LOAD_RELAXED(c->protocol), protocol_newest());
+                         oldest, newest, LOAD_RELAXED(c->transport->protocol), protocol_newest());
     ret->protocol = oldest;
     ret->flags = unpack_u16(&u);
     ret->id = unpack_u64(&u);
@@ -203,11 +206,12 @@ static int check_settings(const struct cluster *c, const struct hello *h, struct
 {
     const struct cluster_settings *s = &c->settings;
 
-    if (((h->flags & FLAG_SECRET) != 0) != c->has_secret)
+    if (((h->flags & FLAG_SECRET) != 0) != c->membership->has_secret)
         return error_set(error, LOOM_E_INVALID,
                          "cluster.secret mismatch: peer '%s' has %s secret, but this node has %s. "
                          "The setting must be the same on all nodes",
-                         h->name, c->has_secret ? "no" : "a", c->has_secret ? "one" : "none");
+                         h->name, c->membership->has_secret ? "no" : "a",
+                         c->membership->has_secret ? "one" : "none");
     if (h->election_ms != s->election_ms && (s->lease || (h->flags & FLAG_LEASE)))
         return error_set(error, LOOM_E_INVALID,
                          "election timeout mismatch: peer '%s' uses %u ms, but this node uses %u "
@@ -449,8 +453,9 @@ static bool proves_a_secret(const struct cluster *c, uint64_t from,
     uint8_t expected[PROOF_BYTES];
     bool is_proven = false;
 
-    for (size_t i = 0; i < SECRETS_MAX && *c->secrets[i] != '\0'; i++) {
-        if (!compute_proof(c->secrets[i], from, c->wal_node->self, proofs->nonce, expected))
+    for (size_t i = 0; i < SECRETS_MAX && *c->membership->secrets[i] != '\0'; i++) {
+        if (!compute_proof(c->membership->secrets[i], from, c->wal_node->self, proofs->nonce,
+                           expected))
             continue;
         for (size_t k = 0; k < proofs->n; k++)
             is_proven |= bytes_equal_secret(slice_of(proofs->all[k], PROOF_BYTES),
@@ -470,8 +475,8 @@ void hello_prove(struct cluster *c, struct peer *peer)
     uint8_t proofs[1 + SECRETS_MAX * PROOF_BYTES] = {BOOTSTRAP_MSG_PROOF};
     struct loom_slice message = slice_of(proofs, 1);
 
-    for (size_t i = 0; i < SECRETS_MAX && *c->secrets[i] != '\0'; i++) {
-        compute_proof(c->secrets[i], c->wal_node->self, peer->id, peer->nonce,
+    for (size_t i = 0; i < SECRETS_MAX && *c->membership->secrets[i] != '\0'; i++) {
+        compute_proof(c->membership->secrets[i], c->wal_node->self, peer->id, peer->nonce,
                       proofs + message.len);
         message.len += PROOF_BYTES;
     }
@@ -483,16 +488,17 @@ int hello_receive_proof(struct cluster *c, struct peer *peer, struct loom_slice 
 {
     static const uint8_t spent[16];
 
-    if (!c->has_secret) return 0;
+    if (!c->membership->has_secret) return 0;
     if (peer_is_linked(peer)) {
         peer->proofs = proofs_of(message, peer->proofs.nonce);
         return proves_a_secret(c, peer->id, &peer->proofs) ? 0 : refuse_proofs(peer->name, error);
     }
-    for (size_t i = 0; i < sizeof c->nonces / sizeof c->nonces[0]; i++) {
-        peer->proofs = proofs_of(message, c->nonces[i]);
-        if (memcmp(c->nonces[i], spent, 16) == 0 || !proves_a_secret(c, peer->id, &peer->proofs))
+    for (size_t i = 0; i < sizeof c->membership->nonces / sizeof c->membership->nonces[0]; i++) {
+        peer->proofs = proofs_of(message, c->membership->nonces[i]);
+        if (memcmp(c->membership->nonces[i], spent, 16) == 0 ||
+            !proves_a_secret(c, peer->id, &peer->proofs))
             continue;
-        memset(c->nonces[i], 0, 16);
+        memset(c->membership->nonces[i], 0, 16);
         hello_accept(c, peer, now_ms);
         return 0;
     }
@@ -501,28 +507,28 @@ int hello_receive_proof(struct cluster *c, struct peer *peer, struct loom_slice 
 
 bool cluster_set_secrets(struct cluster *c, const char *secret, const char *second)
 {
-    if (c->has_secret != (*secret != '\0')) return false;
+    if (c->membership->has_secret != (*secret != '\0')) return false;
     pthread_mutex_lock(&c->lock);
-    snprintf(c->new_secrets[0], SECRET_BYTES, "%s", secret);
-    snprintf(c->new_secrets[1], SECRET_BYTES, "%s", second);
-    STORE_RELAXED(c->has_new_secrets, true);
+    snprintf(c->membership->new_secrets[0], SECRET_BYTES, "%s", secret);
+    snprintf(c->membership->new_secrets[1], SECRET_BYTES, "%s", second);
+    STORE_RELAXED(c->membership->has_new_secrets, true);
     pthread_mutex_unlock(&c->lock);
     return true;
 }
 
 bool cluster_take_secrets(struct cluster *c)
 {
-    if (!LOAD_RELAXED(c->has_new_secrets)) return false;
+    if (!LOAD_RELAXED(c->membership->has_new_secrets)) return false;
     pthread_mutex_lock(&c->lock);
-    memcpy(c->secrets, c->new_secrets, sizeof c->secrets);
-    STORE_RELAXED(c->has_new_secrets, false);
+    memcpy(c->membership->secrets, c->membership->new_secrets, sizeof c->membership->secrets);
+    STORE_RELAXED(c->membership->has_new_secrets, false);
     pthread_mutex_unlock(&c->lock);
     return true;
 }
 
 int cluster_review_proof(struct cluster *c, uint32_t index, struct error *error)
 {
-    struct peer *peer = &c->peers[index];
+    struct peer *peer = &c->transport->peers[index];
 
     if (peer_is_linked(peer) && !proves_a_secret(c, peer->id, &peer->proofs))
         return refuse_proofs(peer->name, error);
@@ -546,8 +552,8 @@ int cluster_validate_proof(struct cluster *c, struct loom_slice hello, const uin
     if (!proves_a_secret(c, h.id, &proofs)) return refuse_proofs(h.name, error);
     /* Hello messages to many unauthenticated connections may have evicted the nonce from the
      * table. */
-    for (size_t i = 0; i < sizeof c->nonces / sizeof c->nonces[0]; i++)
-        if (memcmp(c->nonces[i], nonce, 16) == 0) return 0;
+    for (size_t i = 0; i < sizeof c->membership->nonces / sizeof c->membership->nonces[0]; i++)
+        if (memcmp(c->membership->nonces[i], nonce, 16) == 0) return 0;
     remember_nonce(c, nonce);
     return 0;
 }
@@ -569,7 +575,7 @@ void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms)
     LOG_INFO("cluster", "peer connected: %s (id %016" PRIx64 ") at %s:%u", peer->name, peer->id,
              peer->host, peer->peer_port);
     log_loss_remember(c, peer);
-    if (c->wal_examined) log_loss_send_state(c, peer);
-    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+    if (c->membership->wal_examined) log_loss_send_state(c, peer);
+    __atomic_store_n(&c->transport->gossip_soon, 1, __ATOMIC_RELEASE);
     cluster_wake(c);
 }

@@ -32,7 +32,7 @@ static void adopt_group_count(struct cluster *c, const struct peer *peer)
     uint32_t n_local = w->map.n_initial;
     struct error error;
 
-    if (LOAD_RELAXED(c->must_not_restart)) return;
+    if (LOAD_RELAXED(c->membership->must_not_restart)) return;
     if (peer->n_groups > w->map.n_groups_max) {
         error_set(&error, LOOM_E_CONFIG,
                   "cannot join the cluster of '%s': it has %u groups, but storage.partitions "
@@ -42,7 +42,7 @@ static void adopt_group_count(struct cluster *c, const struct peer *peer)
         return;
     }
     /* Withdraw the vote first, because it records the old number of groups. */
-    if (!c->pristine && !cluster_file_update(c, CLUSTER_FILE_NOTHING, NULL)) return;
+    if (!c->membership->pristine && !cluster_file_update(c, CLUSTER_FILE_NOTHING, NULL)) return;
     if (identity_write(w, peer->n_groups, &error) == 0) {
         LOG_INFO("cluster",
                  "restarting this empty node to adopt the cluster's number of groups (%u)",
@@ -75,7 +75,8 @@ static struct peer *choose_member(struct cluster *c, uint64_t attempt)
     uint32_t n = cluster_n_peers(c), n_members = 0;
 
     for (uint32_t i = 0; i < n; i++)
-        if (is_join_target(c, &c->peers[i])) members[n_members++] = &c->peers[i];
+        if (is_join_target(c, &c->transport->peers[i]))
+            members[n_members++] = &c->transport->peers[i];
     for (uint32_t i = 1; i < n_members; i++)
         if (memcmp(members[i]->cluster_id, members[0]->cluster_id, 16) != 0) {
             struct error why;
@@ -105,8 +106,8 @@ void join_tick(struct cluster *c, uint64_t now_ms)
     pthread_mutex_unlock(&c->lock);
     if (!cluster_belongs(c) && next.n_groups != c->wal_node->map.n_initial) {
         adopt_group_count(c, peer);
-    } else if (!known && now_ms >= c->next_join_ms) {
-        c->next_join_ms = now_ms + JOIN_RETRY_MS;
+    } else if (!known && now_ms >= c->membership->next_join_ms) {
+        c->membership->next_join_ms = now_ms + JOIN_RETRY_MS;
         peer_send(peer, LINK_JOIN, LINK_CHANNEL_CONTROL, NULL, 0);
     } else if (known && !cluster_belongs(c) &&
                cluster_file_update(c,

@@ -42,7 +42,7 @@ static const struct levels no_levels = {LEVEL_NONE, LEVEL_NONE, LEVEL_NONE};
 static struct pool_reports *reports_of(struct cluster *c, uint32_t pool)
 {
     size_t n = c->wal_node->map.n_groups_max;
-    struct pool_reports *s = c->level_reports->of[pool];
+    struct pool_reports *s = c->membership->level_reports->of[pool];
 
     if (s != NULL) return s;
     s = mem_zalloc(MEM_OTHER, sizeof *s + (CLUSTER_NODES_MAX + 1) * n * sizeof s->all[0]);
@@ -50,21 +50,22 @@ static struct pool_reports *reports_of(struct cluster *c, uint32_t pool)
     s->pool = store_pool_at(c->wal_node->store, pool);
     s->own.groups = s->all;
     for (size_t i = 0; i < CLUSTER_NODES_MAX; i++) s->peers[i].groups = s->all + (i + 1) * n;
-    return c->level_reports->of[pool] = s;
+    return c->membership->level_reports->of[pool] = s;
 }
 
 int level_reports_open(struct cluster *c, struct error *error)
 {
-    c->level_reports = mem_zalloc(MEM_OTHER, sizeof *c->level_reports);
-    if (c->level_reports != NULL && reports_of(c, POOL_SHARED) != NULL) return 0;
+    c->membership->level_reports = mem_zalloc(MEM_OTHER, sizeof *c->membership->level_reports);
+    if (c->membership->level_reports != NULL && reports_of(c, POOL_SHARED) != NULL) return 0;
     return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
 }
 
 void level_reports_close(struct cluster *c)
 {
-    if (c->level_reports == NULL) return;
-    for (uint32_t i = 0; i < STORE_POOLS; i++) mem_free(MEM_OTHER, c->level_reports->of[i]);
-    mem_free(MEM_OTHER, c->level_reports);
+    if (c->membership->level_reports == NULL) return;
+    for (uint32_t i = 0; i < STORE_POOLS; i++)
+        mem_free(MEM_OTHER, c->membership->level_reports->of[i]);
+    mem_free(MEM_OTHER, c->membership->level_reports);
 }
 
 /* ---- this node's levels ---------------------------------------------------------------------- */
@@ -222,7 +223,8 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
         own->max_bytes = __atomic_load_n(&s->pool->max_bytes, __ATOMIC_ACQUIRE);
         own->max_items = __atomic_load_n(&s->pool->max_items, __ATOMIC_ACQUIRE);
     } while (own->evicts != evicts_of(s->pool));
-    if (s->pool->index == POOL_SHARED) STORE_RELAXED(c->memory_limit, memory_limit_of(own));
+    if (s->pool->index == POOL_SHARED)
+        STORE_RELAXED(c->membership->memory_limit, memory_limit_of(own));
     s->used_bytes = s->used_items = 0;
     for (uint32_t i = 0; i < n; i++) {
         uint32_t id = group_map_id(&c->wal_node->map, i);
@@ -319,8 +321,8 @@ static void send_own(struct cluster *c, struct pool_reports *s, uint64_t now_ms)
     const struct loom_slice message = packed(&p);
 
     /* A new connection restarts the cadence of the gossip, and that peer has no report yet. */
-    if (!cadence_note(&s->cadence, &message, 1, now_ms) && now_ms >= c->gossip.frequent_until_ms &&
-        now_ms < s->repeat_ms)
+    if (!cadence_note(&s->cadence, &message, 1, now_ms) &&
+        now_ms >= c->membership->gossip.frequent_until_ms && now_ms < s->repeat_ms)
         return;
     s->repeat_ms = cadence_next_ms(c, now_ms, MIN(cadence_idle_ms(c), INTERVAL_MAX_MS));
     peers_send_control_all(c, LINK_RECONCILE, message);
@@ -342,7 +344,7 @@ static int64_t unpack_size(struct unpack *u)
 /* keep_lossless() stops this node from evicting a database that has the policy none on a peer. */
 static void keep_lossless(struct cluster *c, uint64_t now_ms)
 {
-    struct level_reports *all = c->level_reports;
+    struct level_reports *all = c->membership->level_reports;
     struct store *store = c->wal_node->store;
     uint32_t pools = 0, dbs = 0;
 
@@ -364,11 +366,11 @@ static void keep_lossless(struct cluster *c, uint64_t now_ms)
 static void note_lossless(struct cluster *c, const struct peer *peer, uint32_t pool,
                           const struct level_report *head)
 {
-    uint32_t *pools = &c->level_reports->lossless[peer->index].pools;
+    uint32_t *pools = &c->membership->level_reports->lossless[peer->index].pools;
 
     *pools &= head->pools & ~(1u << pool);
     if (pool != POOL_SHARED && head->evicts == EVICTS_NOTHING) *pools |= 1u << pool;
-    c->level_reports->lossless[peer->index].time_ms = head->time_ms;
+    c->membership->level_reports->lossless[peer->index].time_ms = head->time_ms;
     keep_lossless(c, head->time_ms);
 }
 
@@ -410,7 +412,7 @@ static void receive_levels(struct cluster *c, struct pool_reports *s, const stru
     *report = *head;
     store_merge_restore(c->wal_node->store, head->restore_stamp);
     if (s->pool->index == POOL_SHARED)
-        STORE_RELAXED(c->peers[peer->index].memory_limit, memory_limit_of(head));
+        STORE_RELAXED(c->transport->peers[peer->index].memory_limit, memory_limit_of(head));
     for (uint32_t i = 0; i < n; i++) {
         struct group_report *copy = &report->groups[i];
 
@@ -443,7 +445,7 @@ void level_report_receive(struct cluster *c, const struct peer *peer, struct unp
     if (u->bad || version != LEVELS_VERSION || !has_valid_pools || evicts > EVICTS_ALL) return;
     head.evicts = (enum pool_evicts)evicts;
     note_lossless(c, peer, pool, &head);
-    struct pool_reports *s = c->level_reports->of[pool];
+    struct pool_reports *s = c->membership->level_reports->of[pool];
 
     if (s == NULL) return;
     receive_levels(c, s, peer, &head, u);
@@ -518,7 +520,7 @@ static void each_report(struct cluster *c, struct pool_reports *s, uint64_t now_
 {
     visit(s, &s->own);
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
-        if (fresh_report(s, &c->peers[i], now_ms) != NULL) visit(s, &s->peers[i]);
+        if (fresh_report(s, &c->transport->peers[i], now_ms) != NULL) visit(s, &s->peers[i]);
 }
 
 static void raise_by(int64_t *level, int64_t amount, int64_t limit)
@@ -690,12 +692,12 @@ static bool restored_keys_fit(struct cluster *c, const struct pool_reports *s,
     if ((limit == 0 || bytes - limit <= limit / RESTORE_GRACE_PARTS) &&
         (report->max_items == 0 || items <= graced_items(report)))
         return true;
-    if (now_ms < c->level_reports->next_warning_ms) return false;
+    if (now_ms < c->membership->level_reports->next_warning_ms) return false;
     char name[40] = "the shared limit";
 
     if (s->pool->index != POOL_SHARED)
         snprintf(name, sizeof name, "the limit of database %u", s->pool->index - 1);
-    c->level_reports->next_warning_ms = now_ms + FIT_WARNING_MS;
+    c->membership->level_reports->next_warning_ms = now_ms + FIT_WARNING_MS;
     LOG_WARN("cluster",
              "node too small for the restored keys: %s needs %" PRId64 " MiB of memory for %" PRId64
              " keys under %s. Raise its limits, or accept evictions with LOOM.RESTORING OFF",
@@ -706,10 +708,10 @@ static bool restored_keys_fit(struct cluster *c, const struct pool_reports *s,
 static enum plan_fit fit_after_restore(struct cluster *c, const struct peer *peer, uint64_t now_ms)
 {
     const struct level_report *shared =
-        fresh_report(c->level_reports->of[POOL_SHARED], peer, now_ms);
+        fresh_report(c->membership->level_reports->of[POOL_SHARED], peer, now_ms);
 
     POOLS_EACH (i, store_pools(c->wal_node->store) & shared->pools) {
-        const struct pool_reports *s = c->level_reports->of[i];
+        const struct pool_reports *s = c->membership->level_reports->of[i];
 
         if (s == NULL || s->combined_ms == 0 || fresh_report(s, peer, now_ms) == NULL)
             return PLAN_FIT_UNKNOWN;
@@ -724,11 +726,11 @@ enum plan_fit level_report_fit(struct cluster *c, const struct peer *peer, bool 
     bool is_restored = store_restore_phase(c->wal_node->store) != RESTORE_OFF;
 
     if (!is_reader && !is_restored) return PLAN_FIT_ENOUGH;
-    if (fresh_report(c->level_reports->of[POOL_SHARED], peer, now_ms) == NULL)
+    if (fresh_report(c->membership->level_reports->of[POOL_SHARED], peer, now_ms) == NULL)
         return PLAN_FIT_UNKNOWN;
     if (is_restored) return fit_after_restore(c, peer, now_ms);
     POOLS_EACH (i, store_pools(c->wal_node->store)) {
-        const struct pool_reports *s = c->level_reports->of[i];
+        const struct pool_reports *s = c->membership->level_reports->of[i];
         const struct level_report *report = s != NULL ? fresh_report(s, peer, now_ms) : NULL;
 
         if (report != NULL && memory_limit_of(report) != 0 &&

@@ -30,7 +30,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_LEVEL_REPORT_H
 #define PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_LEVEL_REPORT_H
 
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/membership/membership_layer.h"
 #include "plugins/internal/cluster/placement/plan.h"
 
 int level_reports_open(struct cluster *c, struct error *error);

@@ -3,7 +3,7 @@
 #define PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_LEVEL_REPORT_PRIVATE_H
 
 #include "core/store/pool.h"
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/membership/membership_layer.h"
 #include "plugins/internal/wal/write/share.h"
 
 struct group_report {

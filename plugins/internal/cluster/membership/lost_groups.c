@@ -117,7 +117,7 @@ static int restart_group(struct cluster *c, uint32_t i, struct error *error)
      * of a lost group may be unknown, so each epoch of the membership table reserves a range. */
     uint64_t term = c->members->epoch * MEMBER_RESTART_TERMS;
 
-    if (c->leaders[i].term > term) term = c->leaders[i].term;
+    if (c->transport->leaders[i].term > term) term = c->transport->leaders[i].term;
     pthread_mutex_unlock(&c->lock);
     stall_lock(&group->lock);
     bool is_empty = group->last_index == 0 && group->applied == 0 && !group->worker.is_active &&
@@ -150,7 +150,8 @@ static bool has_newest_table(struct cluster *c)
     uint64_t epoch = membership_table_epoch(c);
     const struct peer *leader = peer_of_id(c, leader_of(c, group));
 
-    for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++)
+    for (const struct peer *peer = c->transport->peers;
+         peer < c->transport->peers + cluster_n_peers(c); peer++)
         if (peer_is_linked(peer) && peer_is_ours(c, peer) && peer->members_epoch > epoch)
             return false;
     return cluster_is_led(c, group) &&
@@ -159,14 +160,14 @@ static bool has_newest_table(struct cluster *c)
 
 void lost_groups_confirm(struct cluster *c)
 {
-    if (!LOAD_RELAXED(c->is_unconfirmed) || !has_newest_table(c)) return;
+    if (!LOAD_RELAXED(c->membership->is_unconfirmed) || !has_newest_table(c)) return;
     pthread_mutex_lock(&c->lock);
     bool has_applied = members_state(c->members, c->wal_node->self) != MEMBER_UNKNOWN &&
-                       settings_record_id(&c->members->record) == c->record.applied_id;
+                       settings_record_id(&c->members->record) == c->groups->record.applied_id;
     pthread_mutex_unlock(&c->lock);
     if (!has_applied) return;
-    STORE_RELEASE(c->record.is_awaited, false);
-    STORE_RELAXED(c->is_unconfirmed, false);
+    STORE_RELEASE(c->groups->record.is_awaited, false);
+    STORE_RELAXED(c->membership->is_unconfirmed, false);
     /* A group that this node alone is a member of can now serve. */
     DATA_GROUPS_EACH (i, c->wal_node) STORE_RELEASE(cluster_group_at(c, i)->waiting, 1);
     cluster_wake(c);

@@ -129,8 +129,8 @@ int force_done(struct cluster *c, struct error *error);
  * hold MEMBERS_COMMAND_BYTES. It returns the number of bytes, or a negative error code. */
 int force_command(struct cluster *c, char *at, struct error *error);
 /* lost_groups_choose() makes the checks of cluster_restart_lost(). The cluster thread then calls
- * lost_groups_restart(). lost_groups_confirm() clears c->is_unconfirmed once this node's membership
- * table is as new as that of the membership group's leader. */
+ * lost_groups_restart(). lost_groups_confirm() clears c->membership->is_unconfirmed once this
+ * node's membership table is as new as that of the membership group's leader. */
 int lost_groups_choose(struct cluster *c, bool only_check, struct lost_groups *ret,
                        struct error *error);
 void lost_groups_restart(struct cluster *c, const struct group_set *groups);

@@ -52,9 +52,9 @@ static uint32_t domain_of(const struct reconciler *s, uint64_t id)
 static void read_placement(const struct cluster *c, uint32_t group, struct plan_desired *ret)
 {
     ret->n = reconciler_placement(c, group, &ret->ids);
-    ret->readers = c->reconciler->readers;
+    ret->readers = c->membership->reconciler->readers;
     if (ret->n > 0 && group != wal_node_membership_id(c->wal_node))
-        ret->n_readers = c->reconciler->n_readers;
+        ret->n_readers = c->membership->reconciler->n_readers;
 }
 
 /* view_node() appends node `id` to the view. The caller holds the group's lock. */
@@ -66,14 +66,14 @@ static void view_node(const struct group *group, uint64_t id, enum plan_role rol
     struct plan_node *node = &view->plan.nodes[view->plan.n++];
 
     *node = (struct plan_node){.id = id, .role = role, .lost = is_lost(c, id)};
-    node->domain = domain_of(c->reconciler, id);
+    node->domain = domain_of(c->membership->reconciler, id);
     if (role == PLAN_LEARNER) node->catching = raft_catch_up(group->raft, id);
     if (role != PLAN_OUTSIDE) node->lacks_data = check_lacks_data(group, id);
-    if (id == c->wal_node->self) node->penalty = fitness_penalty(&c->fitness.own);
+    if (id == c->wal_node->self) node->penalty = fitness_penalty(&c->membership->fitness.own);
     if (!peer_is_present(peer)) return;
     node->linked = true;
-    node->penalty = fitness_penalty(&c->fitness.peers[peer->index]);
-    node->is_on_probation = c->fitness.peers[peer->index].is_on_probation;
+    node->penalty = fitness_penalty(&c->membership->fitness.peers[peer->index]);
+    node->is_on_probation = c->membership->fitness.peers[peer->index].is_on_probation;
     node->is_fitter = fitness_is_fitter(c, peer);
     if (role == PLAN_OUTSIDE) return;
     const struct echo *echo = &group->member->lease.echoes[peer->index];
@@ -174,7 +174,8 @@ static int transfer(struct group *group, uint64_t id, uint64_t now_ms, struct er
 {
     struct cluster *c = cluster_of(group);
 
-    if (LOAD_RELAXED(c->stopping) || wal_node_disk_fault(c->wal_node) != DISK_FAULT_NONE)
+    if (LOAD_RELAXED(c->membership->stopping) ||
+        wal_node_disk_fault(c->wal_node) != DISK_FAULT_NONE)
         return member_transfer(c->queue, group, id, now_ms, error);
     return member_transfer_planned(c->queue, group, id, now_ms, error);
 }
@@ -244,14 +245,15 @@ static struct report report_of(const struct group_view *view, const struct plan_
 static bool is_too_wide(const struct cluster *c, uint32_t group, uint32_t depth)
 {
     return group != wal_node_membership_id(c->wal_node) &&
-           c->wal_node->map.n_initial << depth < c->reconciler->ring.n_groups;
+           c->wal_node->map.n_initial << depth < c->membership->reconciler->ring.n_groups;
 }
 
 bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
 {
-    struct membership_change *changes = c->reconciler->changes;
-    bool rebalance = __atomic_exchange_n(&c->reconciler->rebalance, 0, __ATOMIC_RELAXED);
-    bool stopping = LOAD_RELAXED(c->stopping), transferred = false, changed = false;
+    struct membership_change *changes = c->membership->reconciler->changes;
+    bool rebalance =
+        __atomic_exchange_n(&c->membership->reconciler->rebalance, 0, __ATOMIC_RELAXED);
+    bool stopping = LOAD_RELAXED(c->membership->stopping), transferred = false, changed = false;
     /* During bootstrap there is no data to copy and no client to disturb, so steps are not
      * throttled. */
     bool unthrottled = bootstrap_state(c) != BOOTSTRAP_FORMED;
@@ -303,14 +305,14 @@ uint32_t cluster_transfer_all(struct cluster *c, uint64_t now_ms)
 
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
     /* A stopping leader changes no members, so the node leaves before it counts as stopping. */
-    if (!LOAD_RELAXED(c->stopping) && membership_table_leave(c, now_ms)) return 1;
-    if (!__atomic_exchange_n(&c->stopping, 1, __ATOMIC_RELAXED)) {
-        __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+    if (!LOAD_RELAXED(c->membership->stopping) && membership_table_leave(c, now_ms)) return 1;
+    if (!__atomic_exchange_n(&c->membership->stopping, 1, __ATOMIC_RELAXED)) {
+        __atomic_store_n(&c->transport->gossip_soon, 1, __ATOMIC_RELEASE);
         gossip_send(c, now_ms);
     }
     membership_tick(c, false, now_ms);
     for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
-        enum plan_step step = c->reconciler->changes[i].report.plan.step;
+        enum plan_step step = c->membership->reconciler->changes[i].report.plan.step;
 
         n += step == PLAN_TRANSFER || step == PLAN_WAIT_TRANSFER ||
              step == PLAN_WAIT_TRANSFER_TARGET;
@@ -344,7 +346,7 @@ static bool is_stale_replica(struct cluster *c, uint32_t i, uint64_t now_ms)
 void membership_query_stale(struct cluster *c, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
-        struct membership_change *change = &c->reconciler->changes[i];
+        struct membership_change *change = &c->membership->reconciler->changes[i];
         struct peer *peer;
 
         if (now_ms - change->queried_ms < QUERY_INTERVAL_MS || !is_stale_replica(c, i, now_ms))
@@ -386,7 +388,7 @@ void membership_receive_query(struct cluster *c, struct peer *peer, uint32_t i, 
 
 void membership_receive_not_member(struct cluster *c, uint32_t i, struct unpack *u, uint64_t now_ms)
 {
-    struct membership_change *change = &c->reconciler->changes[i];
+    struct membership_change *change = &c->membership->reconciler->changes[i];
     struct group *group = cluster_group_at(c, i);
     uint64_t when_ms = unpack_u64(u);
     struct split_history splits;

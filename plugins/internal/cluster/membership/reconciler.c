@@ -20,22 +20,23 @@
 
 int reconciler_open(struct cluster *c, struct error *error)
 {
-    struct reconciler *s = c->reconciler = mem_zalloc(MEM_OTHER, sizeof *s);
+    struct reconciler *s = c->membership->reconciler = mem_zalloc(MEM_OTHER, sizeof *s);
 
     if (s == NULL)
         return error_set(error, LOOM_E_NOMEM,
                          "cannot allocate the membership table: out of memory");
     c->members = &s->newest;
-    c->applied_members = &s->applied;
+    c->groups->applied_members = &s->applied;
     membership_table_read(c);
-    c->record.is_awaited = members_find(c->members, c->wal_node->self) == NULL;
-    c->is_unconfirmed = !cluster_is_cache(c) &&
-                        (c->record.is_awaited || (c->members->replicas == 1 && c->members->n > 1));
+    c->groups->record.is_awaited = members_find(c->members, c->wal_node->self) == NULL;
+    c->membership->is_unconfirmed =
+        !cluster_is_cache(c) &&
+        (c->groups->record.is_awaited || (c->members->replicas == 1 && c->members->n > 1));
     membership_table_changed(c);
     return 0;
 }
 
-void reconciler_close(struct cluster *c) { mem_free(MEM_OTHER, c->reconciler); }
+void reconciler_close(struct cluster *c) { mem_free(MEM_OTHER, c->membership->reconciler); }
 
 /* ---- placement ------------------------------------------------------------------------------- */
 
@@ -62,7 +63,7 @@ static void warn_of_two_zones(const struct cluster *c)
 /* place_groups() recomputes the hash ring if the membership table has changed. */
 static void place_groups(struct cluster *c)
 {
-    struct reconciler *s = c->reconciler;
+    struct reconciler *s = c->membership->reconciler;
 
     pthread_mutex_lock(&c->lock);
     if (s->placed_epoch != c->members->epoch) {
@@ -84,11 +85,12 @@ static void place_groups(struct cluster *c)
  * membership table, and all nodes expected for the bootstrap have joined. */
 static bool is_fresh(struct cluster *c)
 {
-    for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++)
+    for (const struct peer *peer = c->transport->peers;
+         peer < c->transport->peers + cluster_n_peers(c); peer++)
         if (peer_is_linked(peer) && peer_is_ours(c, peer) &&
-            peer->members_epoch > c->reconciler->placed_epoch)
+            peer->members_epoch > c->membership->reconciler->placed_epoch)
             return false;
-    return c->reconciler->placed_epoch > 0 && bootstrap_has_all(c);
+    return c->membership->reconciler->placed_epoch > 0 && bootstrap_has_all(c);
 }
 
 /* ---- periodic work --------------------------------------------------------------------------- */
@@ -112,8 +114,8 @@ static void receive_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
 
         report.plan = (struct plan){step < PLAN_STEPS ? step : PLAN_DONE, unpack_u64(u)};
         report.n_voters = unpack_u8(u);
-        if (!u->bad && report.term >= c->reconciler->reports[group].term)
-            c->reconciler->reports[group] = report;
+        if (!u->bad && report.term >= c->membership->reconciler->reports[group].term)
+            c->membership->reconciler->reports[group] = report;
     }
     pthread_mutex_unlock(&c->lock);
 }
@@ -121,12 +123,12 @@ static void receive_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
 /* pack_report() returns false if this node leads no group. */
 static bool pack_report(const struct cluster *c, struct pack *p)
 {
-    const struct membership_change *changes = c->reconciler->changes;
+    const struct membership_change *changes = c->membership->reconciler->changes;
     uint16_t n = 0;
 
     for (uint32_t i = 0; i < wal_node_ids_max(c->wal_node); i++) n += changes[i].report.n > 0;
     pack_u8(p, RECONCILE_REPORT);
-    pack_u64(p, c->reconciler->placed_epoch);
+    pack_u64(p, c->membership->reconciler->placed_epoch);
     pack_u16(p, n);
     for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
         const struct report *report = &changes[i].report;
@@ -155,17 +157,17 @@ static void send_report(struct cluster *c, uint64_t now_ms)
     receive_report(c, &(struct unpack){at + 1, p.at, false}, now_ms);
     if (leads) peers_send_control_all(c, LINK_RECONCILE, packed(&p));
     mem_free(MEM_LOG, at);
-    c->reconciler->next_report_ms = cadence_next_ms(c, now_ms, REPORT_EVERY_MS);
+    c->membership->reconciler->next_report_ms = cadence_next_ms(c, now_ms, REPORT_EVERY_MS);
 }
 
 /* check_file() discards the membership table that was loaded at startup if it belongs to another
  * cluster. That can happen if files were copied. */
 static void check_file(struct cluster *c)
 {
-    c->reconciler->checked = true;
+    c->membership->reconciler->checked = true;
     pthread_mutex_lock(&c->lock);
     if (memcmp(c->members->cluster, c->id, 16) != 0 && c->members->epoch > 0)
-        *c->members = *c->applied_members;
+        *c->members = *c->groups->applied_members;
     membership_table_changed(c);
     pthread_mutex_unlock(&c->lock);
 }
@@ -174,9 +176,9 @@ static void check_file(struct cluster *c)
  * operator can see why it serves no clients. */
 static void log_if_removed(struct cluster *c, uint64_t now_ms)
 {
-    if (now_ms < c->reconciler->next_removed_ms || !cluster_is_removed(c)) return;
-    if (c->reconciler->is_departing) return;
-    c->reconciler->next_removed_ms = now_ms + REMOVED_EVERY_MS;
+    if (now_ms < c->membership->reconciler->next_removed_ms || !cluster_is_removed(c)) return;
+    if (c->membership->reconciler->is_departing) return;
+    c->membership->reconciler->next_removed_ms = now_ms + REMOVED_EVERY_MS;
     LOG_ERROR("cluster", "cannot use data directory %s: %s", c->wal_node->dir, CLUSTER_REMOVED);
 }
 
@@ -184,12 +186,12 @@ static void log_if_removed(struct cluster *c, uint64_t now_ms)
  * an operator's decision, and stands unless the scale says that this node is meant to run. */
 static void rejoin_if_removed(struct cluster *c)
 {
-    struct reconciler *s = c->reconciler;
+    struct reconciler *s = c->membership->reconciler;
 
     pthread_mutex_lock(&c->lock);
     s->was_active |= members_state(c->members, c->wal_node->self) == MEMBER_ACTIVE &&
                      report_is_current(c, &s->reports[wal_node_membership_id(c->wal_node)]);
-    bool is_wanted = !s->was_active || scale_includes(&c->scale, c->wal_node->node_id);
+    bool is_wanted = !s->was_active || scale_includes(&c->membership->scale, c->wal_node->node_id);
     pthread_mutex_unlock(&c->lock);
     if (is_wanted && cluster_is_removed(c))
         rejoin_as_new(c, "this node was removed from the cluster");
@@ -198,16 +200,17 @@ static void rejoin_if_removed(struct cluster *c)
 /* log_if_stranded() explains the outage after a scale-down that did not wait for the groups. */
 static void log_if_stranded(struct cluster *c, uint64_t now_ms)
 {
-    uint64_t since_ms = LOAD_RELAXED(c->force.leaderless_ms);
+    uint64_t since_ms = LOAD_RELAXED(c->membership->force.leaderless_ms);
 
     if (since_ms == 0 || now_ms < since_ms + RECONCILE_FRESH_MS ||
-        now_ms < c->reconciler->next_stranded_ms)
+        now_ms < c->membership->reconciler->next_stranded_ms)
         return;
     pthread_mutex_lock(&c->lock);
     for (const struct members_node *at = c->members->all; at < c->members->all + c->members->n;
          at++) {
-        if (node_is_present(c, at->id) || !scale_excludes(&c->scale, at->name)) continue;
-        c->reconciler->next_stranded_ms = now_ms + STRANDED_EVERY_MS;
+        if (node_is_present(c, at->id) || !scale_excludes(&c->membership->scale, at->name))
+            continue;
+        c->membership->reconciler->next_stranded_ms = now_ms + STRANDED_EVERY_MS;
         LOG_ERROR("cluster",
                   "scale-down incomplete: a Raft group has no leader, and '%s' stopped before its "
                   "groups had moved. Keep its volume, and scale up again",
@@ -218,7 +221,7 @@ static void log_if_stranded(struct cluster *c, uint64_t now_ms)
 
 void reconciler_tick(struct cluster *c, uint64_t now_ms)
 {
-    struct reconciler *s = c->reconciler;
+    struct reconciler *s = c->membership->reconciler;
 
     if (!cluster_belongs(c)) return;
     if (!s->checked) check_file(c);
@@ -245,7 +248,7 @@ void reconciler_tick(struct cluster *c, uint64_t now_ms)
 int reconciler_receive_members(struct cluster *c, struct peer *peer, struct loom_slice payload,
                                struct error *error)
 {
-    struct members *m = &c->reconciler->incoming;
+    struct members *m = &c->membership->reconciler->incoming;
     const uint8_t *cluster_id = cluster_belongs(c) ? c->id : peer->cluster_id;
 
     if (peer->bootstrap == BOOTSTRAP_NONE) return 0;
@@ -265,12 +268,12 @@ int reconciler_receive_members(struct cluster *c, struct peer *peer, struct loom
 
 static void set_drained(struct cluster *c, bool on)
 {
-    if (LOAD_RELAXED(c->reconciler->drained) != on)
+    if (LOAD_RELAXED(c->membership->reconciler->drained) != on)
         LOG_INFO("cluster",
                  on ? "draining: transferring leadership of all Raft groups to other nodes"
                     : "drain ended: this node may lead Raft groups again");
-    STORE_RELAXED(c->reconciler->drained, on);
-    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+    STORE_RELAXED(c->membership->reconciler->drained, on);
+    __atomic_store_n(&c->transport->gossip_soon, 1, __ATOMIC_RELEASE);
 }
 
 void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
@@ -292,7 +295,7 @@ void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, 
     case RECONCILE_DRAIN: set_drained(c, unpack_u8(u) != 0); return;
     case RECONCILE_REBALANCE:
         fitness_request_retry(c);
-        STORE_RELAXED(c->reconciler->rebalance, 1);
+        STORE_RELAXED(c->membership->reconciler->rebalance, 1);
         return;
     case RECONCILE_LOG_ENDS: force_receive_log_ends(c, peer, u, now_ms); return;
     default: break;
@@ -305,10 +308,10 @@ void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, 
     case RECONCILE_QUERY_MEMBER: membership_receive_query(c, peer, group, unpack_u64(u)); break;
     case RECONCILE_NOT_MEMBER: membership_receive_not_member(c, group, u, now_ms); break;
     case RECONCILE_TRANSFER:
-        STORE_RELAXED(c->reconciler->changes[group].requested_leader, unpack_u64(u));
+        STORE_RELAXED(c->membership->reconciler->changes[group].requested_leader, unpack_u64(u));
         break;
     case RECONCILE_HOLD:
-        STORE_RELAXED(c->reconciler->changes[group].hold_until_ms, now_ms + HOLD_MS);
+        STORE_RELAXED(c->membership->reconciler->changes[group].hold_until_ms, now_ms + HOLD_MS);
         break;
     default: break; /* Ignore message kinds of later versions. */
     }

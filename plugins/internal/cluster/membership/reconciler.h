@@ -82,7 +82,7 @@ struct barrier { /* The state of the barrier rounds (barrier.c). */
 };
 
 struct reconciler {
-    /* Storage for cluster->members and cluster->applied_members. */
+    /* Storage for cluster->members and cluster->groups->applied_members. */
     struct members newest, applied;
     struct members incoming; /* Scratch space for decoding a LINK_MEMBERS message. */
     /* `ring` is the placement computed from the membership table of this epoch. */

@@ -10,7 +10,7 @@ static bool is_recurring(const struct cluster_refusal *refusal, uint64_t now_ms)
 
 void cluster_note_refusal(struct cluster *c, const char *peer, const struct error *reason)
 {
-    struct cluster_refusal *all = c->refusals, *at = NULL;
+    struct cluster_refusal *all = c->membership->refusals, *at = NULL;
     uint64_t now_ms = LOAD_RELAXED(c->now_ms);
 
     pthread_mutex_lock(&c->lock);
@@ -37,7 +37,8 @@ size_t cluster_refusals(struct cluster *c, struct cluster_refusal ret[CLUSTER_RE
 
     pthread_mutex_lock(&c->lock);
     for (size_t i = 0; i < CLUSTER_REFUSALS_MAX; i++)
-        if (is_recurring(&c->refusals[i], LOAD_RELAXED(c->now_ms))) ret[n++] = c->refusals[i];
+        if (is_recurring(&c->membership->refusals[i], LOAD_RELAXED(c->now_ms)))
+            ret[n++] = c->membership->refusals[i];
     pthread_mutex_unlock(&c->lock);
     return n;
 }

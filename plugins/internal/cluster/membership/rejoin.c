@@ -4,13 +4,17 @@
 #include "plugins/internal/cluster/membership/membership.h"
 #include "plugins/internal/wal/recovery/set_aside.h"
 
-void cluster_forbid_restart(struct cluster *c) { STORE_RELAXED(c->must_not_restart, true); }
+void cluster_forbid_restart(struct cluster *c)
+{
+    STORE_RELAXED(c->membership->must_not_restart, true);
+}
 
 void rejoin_as_new(struct cluster *c, const char *reason)
 {
     struct error error;
 
-    if (!c->settings.auto_rejoin || LOAD_RELAXED(c->must_not_restart) || cluster_is_scaled_away(c))
+    if (!c->settings.auto_rejoin || LOAD_RELAXED(c->membership->must_not_restart) ||
+        cluster_is_scaled_away(c))
         return;
     cluster_forbid_restart(c);
     if (set_aside_request(c->wal_node, &error) != 0) {

@@ -35,7 +35,7 @@ bool scale_excludes(const struct cluster_scale *scale, const char *name)
 struct cluster_scale scale_of(struct cluster *c)
 {
     pthread_mutex_lock(&c->lock);
-    struct cluster_scale scale = c->scale;
+    struct cluster_scale scale = c->membership->scale;
     pthread_mutex_unlock(&c->lock);
     return scale;
 }
@@ -45,7 +45,8 @@ bool scale_has_first_node(struct cluster *c)
     const struct cluster_scale scale = scale_of(c);
     int64_t own = number_of(&scale, c->wal_node->node_id);
 
-    for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++)
+    for (const struct peer *peer = c->transport->peers;
+         peer < c->transport->peers + cluster_n_peers(c); peer++)
         if (peer_is_linked(peer) && number_of(&scale, peer->name) == scale.first) return true;
     return own < 0 || own == scale.first;
 }
@@ -53,7 +54,7 @@ bool scale_has_first_node(struct cluster *c)
 void cluster_scaled(struct cluster *c, const struct cluster_scale *scale)
 {
     pthread_mutex_lock(&c->lock);
-    c->scale = *scale;
+    c->membership->scale = *scale;
     pthread_mutex_unlock(&c->lock);
     cluster_wake(c);
 }
@@ -91,7 +92,7 @@ bool cluster_awaits_voters(struct cluster *c)
                     members_n_voting(c->members, 0) >= TOLERANT_VOTERS;
 
     for (uint32_t i = 0; may_grow && i < wal_node_n_ids(c->wal_node); i++) {
-        const struct report *report = &c->reconciler->reports[i];
+        const struct report *report = &c->membership->reconciler->reports[i];
 
         /* From PLAN_WAIT_NODE on, a step waits for something that may never happen. */
         awaits |= report->n_voters > 0 && report->n_voters < TOLERANT_VOTERS &&

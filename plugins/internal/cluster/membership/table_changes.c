@@ -50,8 +50,8 @@ void membership_table_read(struct cluster *c)
                      "corrupt membership file %s/" TABLE_FILE
                      ": the members will be fetched from peers",
                      c->wal_node->dir);
-        c->reconciler->saved_epoch = c->members->epoch;
-        c->record.secured_id = settings_record_id(&c->members->record);
+        c->membership->reconciler->saved_epoch = c->members->epoch;
+        c->groups->record.secured_id = settings_record_id(&c->members->record);
     }
     mem_free(MEM_LOG, at);
 }
@@ -87,15 +87,15 @@ static int write_table_file(const struct cluster *c, const char *at, size_t byte
 /* A restarted node trusts the file, so a table that may be old is not saved. */
 void membership_table_save(struct cluster *c, uint64_t now_ms)
 {
-    struct reconciler *s = c->reconciler;
+    struct reconciler *s = c->membership->reconciler;
     uint64_t epoch = membership_table_epoch(c);
     uint32_t crc;
     size_t n;
     char *at;
     int rc;
 
-    if (epoch == s->saved_epoch || now_ms < s->next_save_ms || LOAD_RELAXED(c->record.is_awaited) ||
-        LOAD_RELAXED(c->wal_node->disk_stalled))
+    if (epoch == s->saved_epoch || now_ms < s->next_save_ms ||
+        LOAD_RELAXED(c->groups->record.is_awaited) || LOAD_RELAXED(c->wal_node->disk_stalled))
         return;
     if (bootstrap_state(c) == BOOTSTRAP_FORMED) s->next_save_ms = now_ms + SAVE_EVERY_MS;
     at = mem_alloc(MEM_LOG, TABLE_FILE_BYTES);
@@ -113,7 +113,7 @@ void membership_table_save(struct cluster *c, uint64_t now_ms)
     rc = write_table_file(c, at, n + 8);
     if (rc == 0) s->saved_epoch = epoch;
     else s->next_save_ms = now_ms + SAVE_EVERY_MS;
-    if (rc == 0) STORE_RELEASE(c->record.secured_id, record_id);
+    if (rc == 0) STORE_RELEASE(c->groups->record.secured_id, record_id);
     if (rc != 0 && rc != -EBUSY)
         LOG_WARN("cluster", "cannot write membership file %s/%s: %s", c->wal_node->dir, TABLE_FILE,
                  strerror(-rc));
@@ -140,16 +140,17 @@ void membership_table_send(struct cluster *c, struct peer *peer, uint64_t now_ms
 
 void membership_table_spread(struct cluster *c, uint64_t now_ms)
 {
-    struct reconciler *s = c->reconciler;
+    struct reconciler *s = c->membership->reconciler;
 
     pthread_mutex_lock(&c->lock);
     uint64_t id = settings_record_id(&c->members->record), epoch = c->members->epoch;
     pthread_mutex_unlock(&c->lock);
-    if (id == s->spread_id || LOAD_RELAXED(c->record.is_awaited)) return;
+    if (id == s->spread_id || LOAD_RELAXED(c->groups->record.is_awaited)) return;
     s->spread_id = id;
     bool leads = leader_of(c, wal_node_membership_id(c->wal_node)) == c->wal_node->self;
 
-    for (struct peer *peer = c->peers; leads && peer < c->peers + cluster_n_peers(c); peer++) {
+    for (struct peer *peer = c->transport->peers;
+         leads && peer < c->transport->peers + cluster_n_peers(c); peer++) {
         if (!peer_is_linked(peer) || !peer_is_ours(c, peer) || peer->members_epoch >= epoch)
             continue;
         peer->members_sent_ms = 0;
@@ -169,12 +170,12 @@ struct members_command membership_table_command(const struct cluster *c, enum me
     uint16_t client_port = peer != NULL ? peer->client_port : s->client_port;
     struct members_command command = {.kind = kind,
                                       .id = peer != NULL ? peer->id : c->wal_node->self,
-                                      .n_groups = c->identity_file->n_groups,
-                                      .replicas = c->identity_file->replicas,
+                                      .n_groups = c->membership->identity_file->n_groups,
+                                      .replicas = c->membership->identity_file->replicas,
                                       .at_ms = clock_unix_ms(),
                                       .labels = targets_labels(c, peer, NULL)};
 
-    memcpy(command.cluster, c->identity_file->id, 16);
+    memcpy(command.cluster, c->membership->identity_file->id, 16);
     memcpy(command.uuid, peer != NULL ? peer->uuid : c->wal_node->uuid, 16);
     snprintf(command.name, sizeof command.name, "%s",
              peer != NULL ? peer->name : c->wal_node->node_id);
@@ -182,7 +183,7 @@ struct members_command membership_table_command(const struct cluster *c, enum me
                  sizeof command.peer);
     if (client_port != 0) peer_address(host, client_port, command.client, sizeof command.client);
     if (kind != MEMBERS_DETACH) return command;
-    command.record = settings_record_bytes(&c->record.applied);
+    command.record = settings_record_bytes(&c->groups->record.applied);
     if (command.record.len > 0) command.replicas = settings_record_parse(command.record).replicas;
     return command;
 }
@@ -209,7 +210,7 @@ static int propose_here(struct cluster *c, struct loom_slice command)
  * now. The caller holds c->lock. */
 static bool may_propose(struct cluster *c, const struct members_command *command)
 {
-    const struct members *m = c->applied_members;
+    const struct members *m = c->groups->applied_members;
     const struct peer *old = command->kind == MEMBERS_REPLACE ? peer_of_id(c, command->old) : NULL;
 
     if (m->epoch == 0 || command->kind == MEMBERS_DETACH) return false;
@@ -252,9 +253,10 @@ bool membership_table_leave(struct cluster *c, uint64_t now_ms)
     bool has_successor = members_n_voting(c->members, command.id) > 0;
     pthread_mutex_unlock(&c->lock);
     if (state == MEMBER_UNKNOWN || state == MEMBER_REMOVED) return false;
-    c->reconciler->is_departing = true;
-    if (state != MEMBER_LEAVING && has_successor && now_ms >= c->reconciler->next_leave_ms) {
-        c->reconciler->next_leave_ms = now_ms + REFUSED_PAUSE_MS;
+    c->membership->reconciler->is_departing = true;
+    if (state != MEMBER_LEAVING && has_successor &&
+        now_ms >= c->membership->reconciler->next_leave_ms) {
+        c->membership->reconciler->next_leave_ms = now_ms + REFUSED_PAUSE_MS;
         membership_table_propose(c, &command, &(struct error){0});
     }
     return true;
@@ -266,7 +268,7 @@ bool membership_table_leave(struct cluster *c, uint64_t now_ms)
 static uint64_t missed_since_ms(struct cluster *c, const struct members_node *node)
 {
     const struct peer *peer = peer_of_id(c, node->id);
-    uint64_t since_ms = c->reconciler->watched_ms;
+    uint64_t since_ms = c->membership->reconciler->watched_ms;
 
     return peer != NULL && peer->down_ms > since_ms ? peer->down_ms : since_ms;
 }
@@ -275,11 +277,11 @@ static uint64_t missed_since_ms(struct cluster *c, const struct members_node *no
  * precede the scale-up that added the node. */
 static bool was_scaled_away(struct cluster *c, const struct members_node *node)
 {
-    bool is_excluded =
-        scale_excludes(&c->scale, node->name) && c->scale.asked_ms > missed_since_ms(c, node);
+    bool is_excluded = scale_excludes(&c->membership->scale, node->name) &&
+                       c->membership->scale.asked_ms > missed_since_ms(c, node);
 
     if (node->state == MEMBER_LEAVING || !is_excluded ||
-        members_n_voting(c->applied_members, node->id) == 0)
+        members_n_voting(c->groups->applied_members, node->id) == 0)
         return false;
     LOG_INFO("cluster",
              "node scaled away: '%s' has stopped without leaving. Its groups are being moved to "
@@ -293,7 +295,7 @@ static bool was_scaled_away(struct cluster *c, const struct members_node *node)
  * replaced at a time. */
 static bool should_replace(struct cluster *c, const struct members_node *node, uint64_t now_ms)
 {
-    const struct members *m = c->applied_members;
+    const struct members *m = c->groups->applied_members;
     uint64_t since_ms = missed_since_ms(c, node), after_ms = c->settings.replace_after_ms;
     uint32_t n_present = 0;
 
@@ -315,7 +317,7 @@ static bool should_replace(struct cluster *c, const struct members_node *node, u
 static bool is_drained(const struct cluster *c, uint64_t id)
 {
     for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
-        const struct report *report = &c->reconciler->reports[i];
+        const struct report *report = &c->membership->reconciler->reports[i];
 
         if (!cluster_has_group(c, i)) continue;
         if (!report_is_current(c, report) || report_has_member(report, id)) return false;
@@ -326,7 +328,7 @@ static bool is_drained(const struct cluster *c, uint64_t id)
 /* find_due_labels() is find_due() for the labels of the nodes. */
 static bool find_due_labels(struct cluster *c, struct members_command *ret)
 {
-    const struct members *m = c->applied_members;
+    const struct members *m = c->groups->applied_members;
 
     for (const struct members_node *node = m->all; node < m->all + m->n; node++) {
         const struct node_labels labels = targets_labels(c, peer_of_id(c, node->id), &node->labels);
@@ -344,7 +346,7 @@ static bool find_due_labels(struct cluster *c, struct members_command *ret)
  * up to date. The caller holds c->lock. */
 static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command *ret)
 {
-    const struct members *m = c->applied_members;
+    const struct members *m = c->groups->applied_members;
 
     if (m->epoch == 0) {
         *ret = membership_table_command(c, MEMBERS_DETACH, NULL);
@@ -391,7 +393,7 @@ static bool is_quiet(struct group *group)
 
 void membership_table_tick(struct cluster *c, uint64_t now_ms)
 {
-    struct reconciler *s = c->reconciler;
+    struct reconciler *s = c->membership->reconciler;
     struct group *group = membership_group(c);
     struct members_command command;
     char bytes[MEMBERS_COMMAND_BYTES];
@@ -400,13 +402,14 @@ void membership_table_tick(struct cluster *c, uint64_t now_ms)
     if (group->member == NULL || !member_leads(group)) s->watched_ms = now_ms;
     if (now_ms < s->next_proposal_ms || !is_quiet(group)) return;
     pthread_mutex_lock(&c->lock);
-    bool same = s->proposed_epoch == c->applied_members->epoch, refused = s->proposed && same;
+    bool same = s->proposed_epoch == c->groups->applied_members->epoch,
+         refused = s->proposed && same;
 
-    if (s->watched_n_joined != c->applied_members->n_joined) s->watched_ms = now_ms;
-    s->watched_n_joined = c->applied_members->n_joined;
+    if (s->watched_n_joined != c->groups->applied_members->n_joined) s->watched_ms = now_ms;
+    s->watched_n_joined = c->groups->applied_members->n_joined;
     s->next_proposal_ms = now_ms + (refused ? REFUSED_PAUSE_MS : PROPOSE_EVERY_MS);
     s->proposed = false;
-    s->proposed_epoch = c->applied_members->epoch;
+    s->proposed_epoch = c->groups->applied_members->epoch;
     bool due = !refused && find_due(c, now_ms, &command);
     int n = due ? members_command_encode(&command, bytes, &error) : 0;
     pthread_mutex_unlock(&c->lock);

@@ -11,23 +11,23 @@
 
 void targets_set_answered(struct cluster *c, const struct cluster_target *address, uint64_t id)
 {
-    for (size_t i = 0; id != 0 && i < c->n_discovered; i++)
-        if (c->discovered[i].port == address->port &&
-            strcmp(c->discovered[i].host, address->host) == 0)
-            c->discovered[i].answered_id = id;
+    for (size_t i = 0; id != 0 && i < c->membership->n_discovered; i++)
+        if (c->membership->discovered[i].port == address->port &&
+            strcmp(c->membership->discovered[i].host, address->host) == 0)
+            c->membership->discovered[i].answered_id = id;
 }
 
 void cluster_discovered(struct cluster *c, const struct cluster_target *all, size_t n)
 {
     struct cluster_target *copy = mem_alloc(MEM_OTHER, (n > 0 ? n : 1) * sizeof *copy), *old;
-    size_t n_old = c->n_discovered;
+    size_t n_old = c->membership->n_discovered;
 
     if (copy == NULL) return; /* Without memory, keep the previous list. */
     if (n > 0) memcpy(copy, all, n * sizeof *copy);
     pthread_mutex_lock(&c->lock);
-    old = c->discovered;
-    c->discovered = copy;
-    c->n_discovered = n;
+    old = c->membership->discovered;
+    c->membership->discovered = copy;
+    c->membership->n_discovered = n;
     for (size_t i = 0; i < n_old; i++) targets_set_answered(c, &old[i], old[i].answered_id);
     pthread_mutex_unlock(&c->lock);
     mem_free(MEM_OTHER, old);
@@ -46,9 +46,10 @@ struct node_labels targets_labels(const struct cluster *c, const struct peer *pe
     struct node_labels labels = peer != NULL ? peer->labels : c->settings.labels;
     const char *name = peer != NULL ? peer->name : c->wal_node->node_id;
 
-    for (size_t i = 0; i < c->n_discovered; i++) {
-        if (strcmp(c->discovered[i].name, name) != 0) continue;
-        fill_labels(&labels, c->discovered[i].zone, c->discovered[i].machine);
+    for (size_t i = 0; i < c->membership->n_discovered; i++) {
+        if (strcmp(c->membership->discovered[i].name, name) != 0) continue;
+        fill_labels(&labels, c->membership->discovered[i].zone,
+                    c->membership->discovered[i].machine);
         return labels;
     }
     /* Replicas must not move merely because discovery is unavailable. */
@@ -62,13 +63,13 @@ struct node_labels targets_labels(const struct cluster *c, const struct peer *pe
  * IPv6 addresses, the larger count is used. */
 static uint32_t nodes_of(const struct cluster *c, size_t i)
 {
-    const char *name = c->discovered[i].name;
+    const char *name = c->membership->discovered[i].name;
     uint32_t n[2] = {0, 0};
 
-    for (size_t k = 0; k < c->n_discovered; k++) {
-        if (strcmp(c->discovered[k].name, name) != 0) continue;
+    for (size_t k = 0; k < c->membership->n_discovered; k++) {
+        if (strcmp(c->membership->discovered[k].name, name) != 0) continue;
         if (k < i) return 0; /* This name was already counted. */
-        n[strchr(c->discovered[k].host, ':') != NULL]++;
+        n[strchr(c->membership->discovered[k].host, ':') != NULL]++;
     }
     return n[0] > n[1] ? n[0] : n[1];
 }
@@ -100,11 +101,13 @@ uint32_t targets_n_discovered(struct cluster *c)
     bool has_self = false;
 
     pthread_mutex_lock(&c->lock);
-    for (size_t i = 0; i < c->n_discovered; i++) {
-        uint32_t n = strcmp(c->discovered[i].name, c->wal_node->node_id) != 0 ? nodes_of(c, i) : 0;
+    for (size_t i = 0; i < c->membership->n_discovered; i++) {
+        uint32_t n = strcmp(c->membership->discovered[i].name, c->wal_node->node_id) != 0
+                         ? nodes_of(c, i)
+                         : 0;
 
         /* If a name has several addresses, this node is assumed to be among them. */
-        has_self |= n > 1 || (n == 1 && lists_this_node(c, &c->discovered[i]));
+        has_self |= n > 1 || (n == 1 && lists_this_node(c, &c->membership->discovered[i]));
         all += n;
     }
     pthread_mutex_unlock(&c->lock);
@@ -115,7 +118,8 @@ uint32_t targets_n_nodes(struct cluster *c)
 {
     uint32_t connected = 1, all = targets_n_discovered(c);
 
-    for (uint32_t i = 0; i < cluster_n_peers(c); i++) connected += peer_is_linked(&c->peers[i]);
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        connected += peer_is_linked(&c->transport->peers[i]);
     return all > connected ? all : connected;
 }
 
@@ -160,8 +164,8 @@ static void add_members(struct targets *t)
 
 static void add_recent_peers(struct targets *t, uint64_t now_ms)
 {
-    for (uint32_t i = 0; i < t->c->n_peers; i++) {
-        const struct peer *peer = &t->c->peers[i];
+    for (uint32_t i = 0; i < t->c->transport->n_peers; i++) {
+        const struct peer *peer = &t->c->transport->peers[i];
         bool is_forgotten = peer->link == PEER_DOWN && now_ms - peer->down_ms > REMEMBER_MS;
 
         if (peer->id == 0 || members_state(t->c->members, peer->id) == MEMBER_REMOVED ||
@@ -173,7 +177,7 @@ static void add_recent_peers(struct targets *t, uint64_t now_ms)
 
 static void add_learned_addresses(struct targets *t, uint64_t now_ms)
 {
-    const struct learned_address *all = t->c->addresses.learned;
+    const struct learned_address *all = t->c->membership->addresses.learned;
 
     for (const struct learned_address *at = all; at < all + CLUSTER_NODES_MAX; at++)
         if (now_ms < at->until_ms) add_target(t, at->name, at->ip, at->port, false);
@@ -181,8 +185,8 @@ static void add_learned_addresses(struct targets *t, uint64_t now_ms)
 
 static bool is_connected(const struct cluster *c, const struct cluster_target *target)
 {
-    for (uint32_t i = 0; i < c->n_peers; i++) {
-        const struct peer *peer = &c->peers[i];
+    for (uint32_t i = 0; i < c->transport->n_peers; i++) {
+        const struct peer *peer = &c->transport->peers[i];
 
         if (peer->link == PEER_DOWN) continue;
         if (strcmp(peer->name, target->name) == 0) return true;
@@ -198,8 +202,9 @@ size_t cluster_targets(struct cluster *c, struct cluster_target *ret, size_t cap
     if (cluster_is_removed(c)) return 0;
     pthread_mutex_lock(&c->lock);
     add_members(&t);
-    for (size_t i = 0; i < c->n_discovered; i++)
-        add_target(&t, c->discovered[i].name, c->discovered[i].host, c->discovered[i].port, false);
+    for (size_t i = 0; i < c->membership->n_discovered; i++)
+        add_target(&t, c->membership->discovered[i].name, c->membership->discovered[i].host,
+                   c->membership->discovered[i].port, false);
     add_recent_peers(&t, LOAD_RELAXED(c->now_ms));
     add_learned_addresses(&t, LOAD_RELAXED(c->now_ms));
     for (size_t i = 0; i < t.n; i++) {
@@ -221,7 +226,8 @@ static bool lists_peer(const struct cluster_target *target, const struct peer *p
 
 bool targets_is_running(const struct cluster *c, const struct cluster_target *target)
 {
-    for (const struct peer *peer = c->peers; peer < c->peers + c->n_peers; peer++)
+    for (const struct peer *peer = c->transport->peers;
+         peer < c->transport->peers + c->transport->n_peers; peer++)
         if (LOAD_RELAXED(peer->link) != PEER_DOWN && lists_peer(target, peer)) return true;
     return lists_this_node(c, target);
 }
@@ -231,8 +237,8 @@ bool targets_include(struct cluster *c, uint64_t id, const char *name, const cha
 {
     const struct peer *peer = peer_of_id(c, id);
 
-    for (size_t i = 0; i < c->n_discovered; i++) {
-        const struct cluster_target *target = &c->discovered[i];
+    for (size_t i = 0; i < c->membership->n_discovered; i++) {
+        const struct cluster_target *target = &c->membership->discovered[i];
         bool matches =
             peer != NULL ? lists_peer(target, peer) : lists_node(target, name, host, port);
 
@@ -244,21 +250,21 @@ bool targets_include(struct cluster *c, uint64_t id, const char *name, const cha
 static bool is_target_alive(const struct cluster *c, const struct cluster_target *target,
                             const bool *is_alive)
 {
-    for (uint32_t i = 0; i < c->n_peers; i++)
-        if (is_alive[i] && lists_peer(target, &c->peers[i])) return true;
+    for (uint32_t i = 0; i < c->transport->n_peers; i++)
+        if (is_alive[i] && lists_peer(target, &c->transport->peers[i])) return true;
     return lists_this_node(c, target);
 }
 
 const struct cluster_target *targets_first_absent(const struct cluster *c, const bool *is_alive)
 {
-    for (size_t i = 0; i < c->n_discovered; i++) {
+    for (size_t i = 0; i < c->membership->n_discovered; i++) {
         const struct cluster_target *absent = NULL;
         uint32_t n_nodes = nodes_of(c, i), n_alive[2] = {0, 0};
 
-        for (size_t k = i; n_nodes > 0 && k < c->n_discovered; k++) {
-            const struct cluster_target *target = &c->discovered[k];
+        for (size_t k = i; n_nodes > 0 && k < c->membership->n_discovered; k++) {
+            const struct cluster_target *target = &c->membership->discovered[k];
 
-            if (strcmp(target->name, c->discovered[i].name) != 0) continue;
+            if (strcmp(target->name, c->membership->discovered[i].name) != 0) continue;
             if (is_target_alive(c, target, is_alive)) n_alive[strchr(target->host, ':') != NULL]++;
             else absent = target;
         }
@@ -273,14 +279,14 @@ bool cluster_next_lost_target(struct cluster *c, size_t *cursor, struct cluster_
     bool found = false;
 
     pthread_mutex_lock(&c->lock);
-    while (!found && *cursor < c->n_peers) {
-        const struct peer *peer = &c->peers[(*cursor)++];
+    while (!found && *cursor < c->transport->n_peers) {
+        const struct peer *peer = &c->transport->peers[(*cursor)++];
 
-        for (size_t i = 0; !found && peer->id != 0 && i < c->n_discovered; i++) {
-            found =
-                lists_peer(&c->discovered[i], peer) && !targets_is_running(c, &c->discovered[i]);
+        for (size_t i = 0; !found && peer->id != 0 && i < c->membership->n_discovered; i++) {
+            found = lists_peer(&c->membership->discovered[i], peer) &&
+                    !targets_is_running(c, &c->membership->discovered[i]);
             if (!found) continue;
-            *ret = c->discovered[i];
+            *ret = c->membership->discovered[i];
             memcpy(ret->name, peer->name, sizeof ret->name);
         }
     }

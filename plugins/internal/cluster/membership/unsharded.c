@@ -36,7 +36,8 @@ void unsharded_update(struct cluster *c)
     const struct peer *different = NULL;
     uint32_t dbs = 0, before = store_mismatched(store);
 
-    for (const struct peer *peer = c->peers; peer < c->peers + c->n_peers; peer++) {
+    for (const struct peer *peer = c->transport->peers;
+         peer < c->transport->peers + c->transport->n_peers; peer++) {
         if (peer->mismatched_dbs == 0) continue;
         pthread_mutex_lock(&c->lock);
         bool is_member = members_find(c->members, peer->id) != NULL;

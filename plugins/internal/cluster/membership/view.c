@@ -9,20 +9,21 @@
  * writes of all clients. */
 bool reconciler_drained(const struct cluster *c)
 {
-    return LOAD_RELAXED(c->reconciler->drained) || LOAD_RELAXED(c->record.has_failed) ||
+    return LOAD_RELAXED(c->membership->reconciler->drained) ||
+           LOAD_RELAXED(c->groups->record.has_failed) ||
            wal_node_disk_fault(c->wal_node) != DISK_FAULT_NONE;
 }
 
 uint32_t reconciler_placement(const struct cluster *c, uint32_t group, const uint64_t **ret)
 {
-    const struct ring *ring = &c->reconciler->ring;
+    const struct ring *ring = &c->membership->reconciler->ring;
     bool is_data = group != wal_node_membership_id(c->wal_node);
     uint32_t row = is_data ? group_map_ordinal(&c->wal_node->map, group) : ring->n_groups;
 
     *ret = ring->members[row];
     /* A node may learn of a new group before it receives the table that asked for it. */
     if (is_data && row >= ring->n_groups) return 0;
-    return c->reconciler->placed_epoch != 0 ? ring_size(ring, row) : 0;
+    return c->membership->reconciler->placed_epoch != 0 ? ring_size(ring, row) : 0;
 }
 
 bool report_is_current(const struct cluster *c, const struct report *report)
@@ -55,7 +56,8 @@ bool cluster_is_led(struct cluster *c, uint32_t i)
 /* knows_only_readers() returns true if this node and all connected peers are read replicas. */
 static bool knows_only_readers(struct cluster *c)
 {
-    for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++)
+    for (const struct peer *peer = c->transport->peers;
+         peer < c->transport->peers + cluster_n_peers(c); peer++)
         if (peer_is_linked(peer) && !LOAD_RELAXED(peer->is_reader)) return false;
     return c->settings.labels.is_reader;
 }
@@ -78,7 +80,7 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
         ret->n_unserved += !is_led && is_data;
         if (!is_led && n++ == 0) first = i;
     }
-    bool is_unconfirmed = LOAD_RELAXED(c->is_unconfirmed);
+    bool is_unconfirmed = LOAD_RELAXED(c->membership->is_unconfirmed);
 
     ret->n_leaderless = n;
     ret->ready &= !is_unconfirmed;
@@ -107,15 +109,15 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
     if (ret->groups_wished < wal_node_n_groups(c->wal_node))
         ret->groups_wished = wal_node_n_groups(c->wal_node);
     ret->n_nodes = 1 + cluster_n_peers(c);
-    ret->elections = LOAD_RELAXED(c->n_elections);
-    ret->forwards = LOAD_RELAXED(c->n_forwards);
-    ret->transfers = LOAD_RELAXED(c->n_transfers);
-    ret->reads_index = LOAD_RELAXED(c->n_reads_index);
+    ret->elections = LOAD_RELAXED(c->groups->n_elections);
+    ret->forwards = LOAD_RELAXED(c->forwarding->n_forwards);
+    ret->transfers = LOAD_RELAXED(c->snapshots->n_transfers);
+    ret->reads_index = LOAD_RELAXED(c->groups->n_reads_index);
     for (uint32_t i = 0; i < __atomic_load_n(&c->wal_node->n_queues, __ATOMIC_ACQUIRE); i++)
         ret->reads_lease += LOAD_RELAXED(c->wal_node->queues[i]->n_reads_lease);
-    ret->uncertain = LOAD_RELAXED(c->n_uncertain);
-    ret->replies_repeated = LOAD_RELAXED(c->n_replies_repeated);
-    if (c->view_ops != NULL) c->view_ops->view(c, ret);
+    ret->uncertain = LOAD_RELAXED(c->forwarding->n_uncertain);
+    ret->replies_repeated = LOAD_RELAXED(c->forwarding->n_replies_repeated);
+    if (c->membership->view_ops != NULL) c->membership->view_ops->view(c, ret);
 }
 
 static void describe_members(const struct group *group, struct cluster_group *ret)
@@ -135,7 +137,7 @@ static void describe_members(const struct group *group, struct cluster_group *re
  * always learn of its removal. */
 static void describe_reported(struct cluster *c, uint32_t index, struct cluster_group *ret)
 {
-    const struct report *report = &c->reconciler->reports[index];
+    const struct report *report = &c->membership->reconciler->reports[index];
 
     pthread_mutex_lock(&c->lock);
     bool left =
@@ -187,7 +189,7 @@ bool cluster_group(struct cluster *c, uint32_t index, struct cluster_group *ret)
         describe_members(group, ret);
     }
     pthread_mutex_unlock(&group->lock);
-    if (c->view_ops != NULL) c->view_ops->group(c, ret);
+    if (c->membership->view_ops != NULL) c->membership->view_ops->group(c, ret);
     else describe_reported(c, index, ret);
     return true;
 }
@@ -229,14 +231,14 @@ void cluster_progress(struct cluster *c, struct cluster_progress *ret)
     if (cluster_is_cache(c)) return;
     pthread_mutex_lock(&c->lock);
     for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++) {
-        const struct report *report = &c->reconciler->reports[i];
+        const struct report *report = &c->membership->reconciler->reports[i];
         const uint64_t *ids;
 
         if (!cluster_has_group(c, i)) continue;
         if (!report_is_current(c, report)) ret->n_unknown++;
         else if (!report->done) ret->n_moving++;
         ret->n_off_preferred_leader +=
-            c->leaders[i].id != (reconciler_placement(c, i, &ids) > 0 ? ids[0] : 0);
+            c->transport->leaders[i].id != (reconciler_placement(c, i, &ids) > 0 ? ids[0] : 0);
     }
     for (uint32_t i = 0; i < c->members->n; i++) {
         ret->n_joining += c->members->all[i].state == MEMBER_JOINING;
@@ -302,14 +304,14 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
     ret[0].self = ret[0].linked = true;
     ret[0].disk_fault = wal_node_disk_fault(c->wal_node);
     ret[0].wants_reader = c->settings.labels.is_reader;
-    ret[0].memory_limit = LOAD_RELAXED(c->memory_limit);
+    ret[0].memory_limit = LOAD_RELAXED(c->membership->memory_limit);
     for (uint32_t i = 0; i < c->members->n && n < capacity; i++)
         if (c->members->all[i].id != c->wal_node->self)
             describe_member(&c->members->all[i], &ret[n++]);
     /* Sort by name, because the order of joining is arbitrary. */
     array_sort(ret + 1, n - 1, sizeof *ret, by_name);
-    for (uint32_t i = 0; i < c->n_peers; i++) {
-        const struct peer *peer = &c->peers[i];
+    for (uint32_t i = 0; i < c->transport->n_peers; i++) {
+        const struct peer *peer = &c->transport->peers[i];
         size_t at = 0;
 
         while (at < n && ret[at].id != peer->id) at++;
@@ -337,12 +339,12 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
         ret[i].joining = state == MEMBER_JOINING || state == MEMBER_UNKNOWN;
         ret[i].leaving = state == MEMBER_LEAVING || state == MEMBER_REMOVED;
         for (uint32_t g = 0; g < wal_node_n_ids(c->wal_node); g++)
-            ret[i].n_member += report_has_member(&c->reconciler->reports[g], ret[i].id);
+            ret[i].n_member += report_has_member(&c->membership->reconciler->reports[g], ret[i].id);
     }
     pthread_mutex_unlock(&c->lock);
     for (uint32_t g = 0; g < wal_node_n_ids(c->wal_node); g++)
         measure_lag(cluster_group_at(c, g), ret + 1, n - 1);
-    if (c->view_ops != NULL) c->view_ops->nodes(c, ret, n);
+    if (c->membership->view_ops != NULL) c->membership->view_ops->nodes(c, ret, n);
     return n;
 }
 

@@ -1,6 +1,6 @@
 /* This file opens and closes the cluster, runs its timers and dispatches the frames that peers
  * send. */
-#include "plugins/internal/cluster/membership/reconciler.h"
+#include "plugins/internal/cluster/node/node_layer.h"
 
 #include <inttypes.h>
 #include <unistd.h>
@@ -17,6 +17,7 @@
 #include "plugins/internal/cluster/group/split.h"
 #include "plugins/internal/cluster/membership/addresses.h"
 #include "plugins/internal/cluster/membership/level_report.h"
+#include "plugins/internal/cluster/membership/reconciler.h"
 #include "plugins/internal/cluster/snapshot/install.h"
 #include "plugins/internal/wal/files/headroom.h"
 
@@ -25,31 +26,46 @@
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
+struct cluster *cluster_connect_layers(struct cluster_layers *all)
+{
+    all->cluster = (struct cluster){.transport = &all->transport,
+                                    .groups = &all->groups,
+                                    .snapshots = &all->snapshots,
+                                    .forwarding = &all->forwarding,
+                                    .membership = &all->membership,
+                                    .node = &all->node};
+    return &all->cluster;
+}
+
 int cluster_open(struct wal_node *wal_node, const struct cluster_settings *settings,
                  struct cluster **ret, struct error *error)
 {
-    struct cluster *c = mem_zalloc(MEM_OTHER, sizeof *c);
+    struct cluster_layers *all = mem_zalloc(MEM_OTHER, sizeof *all);
     int rc = 0;
 
-    if (c == NULL) return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
+    if (all == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
+    struct cluster *c = cluster_connect_layers(all);
+
     c->wal_node = wal_node;
     pthread_mutex_init(&c->lock, NULL);
     wal_node->cluster = c;
     wal_node->sequencer = &sequencer_replicated;
-    while (c->forward_session_id == 0)
-        random_entropy(&c->forward_session_id, sizeof c->forward_session_id);
+    while (c->forwarding->forward_session_id == 0)
+        random_entropy(&c->forwarding->forward_session_id,
+                       sizeof c->forwarding->forward_session_id);
     /* The active epochs are read from the data directory later. */
     wal_node->epochs = (struct epochs){{0}};
     peers_open_all(c);
     c->settings = *settings;
-    c->settings.host = c->host = mem_strdup(MEM_OTHER, settings->host);
+    c->settings.host = c->node->host = mem_strdup(MEM_OTHER, settings->host);
     c->settings.secret = c->settings.second_secret = NULL;
-    c->has_secret = settings->secret != NULL && *settings->secret != '\0';
-    if (c->has_secret)
+    c->membership->has_secret = settings->secret != NULL && *settings->secret != '\0';
+    if (c->membership->has_secret)
         cluster_set_secrets(c, settings->secret,
                             settings->second_secret != NULL ? settings->second_secret : "");
     cluster_take_secrets(c);
-    if (c->host == NULL)
+    if (c->node->host == NULL)
         rc = error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
     if (rc == 0 && !cluster_is_cache(c)) rc = wal_node_attach_logs(wal_node, error);
     if (rc == 0) rc = rounds_open(c, error);
@@ -59,7 +75,7 @@ int cluster_open(struct wal_node *wal_node, const struct cluster_settings *setti
     if (rc == 0) rc = read_report_open(c, error);
     if (rc == 0) rc = installs_open(c, error);
     /* Cache mode stores nothing, so each connection negotiates its own version. */
-    if (cluster_is_cache(c)) c->protocol = PROTOCOL_OLDEST;
+    if (cluster_is_cache(c)) c->transport->protocol = PROTOCOL_OLDEST;
     else if (rc == 0) rc = cluster_file_open(c, error);
     if (rc != 0) {
         cluster_close(c);
@@ -86,10 +102,11 @@ void cluster_close(struct cluster *c)
     reconciler_close(c);
     forward_close(c);
     peers_close_all(c);
+    mem_free(MEM_OTHER, c->membership->discovered);
     rounds_close(c);
-    message_in_free(&c->in);
+    message_in_free(&c->groups->in);
     pthread_mutex_destroy(&c->lock);
-    mem_free(MEM_OTHER, c->host);
+    mem_free(MEM_OTHER, c->node->host);
     c->wal_node->cluster = NULL;
     c->wal_node->sequencer = &sequencer_standalone;
     mem_free(MEM_OTHER, c);
@@ -144,7 +161,7 @@ static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
 
     peers_update_suspicion(c, now_ms);
     peers_count_disk_faults(c);
-    if (fitness_tick(c, now_ms)) __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+    if (fitness_tick(c, now_ms)) __atomic_store_n(&c->transport->gossip_soon, 1, __ATOMIC_RELEASE);
     bootstrap_tick(c, now_ms);
     addresses_tick(c, now_ms);
     protocol_tick(c, now_ms);
@@ -169,13 +186,13 @@ static bool may_rest(struct cluster *c, uint64_t now_ms)
 {
     uint64_t position = wal_position(c->wal_node->log);
 
-    if (position != c->rest.wal_position || !cluster_is_formed(c)) cluster_disturb(c);
-    c->rest.wal_position = position;
-    if (now_ms < c->rest.review_ms)
-        return now_ms < c->rest.due_ms && !c->rest.was_disturbed &&
-               !LOAD_RELAXED(c->rest.is_disturbed);
-    c->rest.review_ms = cadence_next_ms(c, now_ms, c->settings.heartbeat_ms);
-    c->rest.was_disturbed = __atomic_exchange_n(&c->rest.is_disturbed, false, __ATOMIC_RELAXED);
+    if (position != c->node->rest.wal_position || !cluster_is_formed(c)) cluster_disturb(c);
+    c->node->rest.wal_position = position;
+    if (now_ms < c->node->rest.review_ms)
+        return now_ms < c->node->rest.due_ms && !c->node->rest.was_disturbed &&
+               !LOAD_RELAXED(c->is_disturbed);
+    c->node->rest.review_ms = cadence_next_ms(c, now_ms, c->settings.heartbeat_ms);
+    c->node->rest.was_disturbed = __atomic_exchange_n(&c->is_disturbed, false, __ATOMIC_RELAXED);
     return false;
 }
 
@@ -186,8 +203,9 @@ static uint64_t poll_all(struct cluster *c, uint64_t now_ms)
 
     /* Under load the loop iterates many times per millisecond. The timers run at most once per
      * millisecond. */
-    next_ms = earlier_ms(next_ms, now_ms == c->timers_ran_ms ? now_ms + 1 : run_timers(c, now_ms));
-    c->timers_ran_ms = now_ms;
+    next_ms =
+        earlier_ms(next_ms, now_ms == c->node->timers_ran_ms ? now_ms + 1 : run_timers(c, now_ms));
+    c->node->timers_ran_ms = now_ms;
     return next_ms;
 }
 
@@ -197,12 +215,13 @@ uint64_t cluster_run_once(struct cluster *c, uint64_t now_ms)
 
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return now_ms + 100;
     STORE_RELAXED(c->now_ms, now_ms);
-    if (!may_rest(c, now_ms)) c->rest.due_ms = poll_all(c, now_ms);
-    next_ms = earlier_ms(c->rest.due_ms, gossip_send(c, now_ms));
-    if (__atomic_exchange_n(&c->fenced, false, __ATOMIC_SEQ_CST)) forward_send_replies(c);
+    if (!may_rest(c, now_ms)) c->node->rest.due_ms = poll_all(c, now_ms);
+    next_ms = earlier_ms(c->node->rest.due_ms, gossip_send(c, now_ms));
+    if (__atomic_exchange_n(&c->forwarding->fenced, false, __ATOMIC_SEQ_CST))
+        forward_send_replies(c);
     submit_queue_flush_all(c->queue, c->queue->now_ms);
     /* Pending replies, such as the next chunks of a large reply, are sent in the next iteration. */
-    if (c->pending_replies != NULL) next_ms = now_ms + 1;
+    if (c->forwarding->pending_replies != NULL) next_ms = now_ms + 1;
     /* Entries received from leaders must become durable even if this node has no requests of its
      * own. */
     if (wal_position(c->wal_node->log) != wal_durable_position(c->wal_node->log))
@@ -235,7 +254,7 @@ void cluster_done(void *arg, struct request *request)
 void cluster_listen(struct cluster *c, enum broadcast_topic topic,
                     int (*receive)(void *arg, struct loom_slice payload), void *arg)
 {
-    c->listeners[topic] = (struct broadcast_listener){receive, arg};
+    c->node->listeners[topic] = (struct broadcast_listener){receive, arg};
 }
 
 /* One script can produce any number of MONITOR lines. They may fill only a part of the queue, so
@@ -276,7 +295,7 @@ void cluster_relay(struct cluster *c, const struct partition *p, enum broadcast_
 {
     if (!cluster_leads(c, p)) return;
     for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
-        const struct peer *peer = &c->peers[i];
+        const struct peer *peer = &c->transport->peers[i];
         uint64_t id = LOAD_RELAXED(peer->id);
 
         if (peer_is_present(peer) && !is_member(group_of_partition(c->wal_node, p->index), id))
@@ -297,12 +316,12 @@ bool cluster_leads(struct cluster *c, const struct partition *p)
 
 uint64_t cluster_leaders_version(const struct cluster *c)
 {
-    return __atomic_load_n(&c->leaders_version, __ATOMIC_SEQ_CST);
+    return __atomic_load_n(&c->transport->leaders_version, __ATOMIC_SEQ_CST);
 }
 
 void cluster_fence_cleared(struct cluster *c)
 {
-    if (__atomic_load_n(&c->fenced, __ATOMIC_SEQ_CST)) cluster_wake(c);
+    if (__atomic_load_n(&c->forwarding->fenced, __ATOMIC_SEQ_CST)) cluster_wake(c);
 }
 
 const char *cluster_broadcast_refusal(struct cluster *c, size_t message_bytes)
@@ -310,7 +329,7 @@ const char *cluster_broadcast_refusal(struct cluster *c, size_t message_bytes)
     if (bootstrap_state(c) != BOOTSTRAP_FORMED) return "CLUSTERDOWN the cluster has not formed yet";
     if (cluster_is_removed(c)) return "CLUSTERDOWN " CLUSTER_REMOVED;
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
-        if (peer_reachable(&c->peers[i]) && link_out_full(c->peers[i].out))
+        if (peer_reachable(&c->transport->peers[i]) && link_out_full(c->transport->peers[i].out))
             return "TRYAGAIN cannot broadcast: the output queue to another node is full";
     if (!headroom_has_copies(message_bytes, 1 + cluster_n_peers(c))) return REQUEST_NO_MEMORY;
     return NULL;
@@ -323,23 +342,33 @@ int cluster_receive_broadcast(struct cluster *c, uint16_t channel, struct loom_s
     int rc = 0;
 
     if (topic == BROADCAST_SLOW) rc = slow_command_receive(c, payload);
-    else if (topic < BROADCAST_TOPICS && c->listeners[topic].receive != NULL)
-        rc = c->listeners[topic].receive(c->listeners[topic].arg, payload);
+    else if (topic < BROADCAST_TOPICS && c->node->listeners[topic].receive != NULL)
+        rc = c->node->listeners[topic].receive(c->node->listeners[topic].arg, payload);
     return rc != 0 ? error_set(error, rc, "invalid broadcast message for topic %u", topic) : 0;
 }
 
 /* ---- links and their frames ------------------------------------------------------------------ */
 
+struct link_out *cluster_out(struct cluster *c, uint32_t i)
+{
+    return i < cluster_n_peers(c) ? c->transport->peers[i].out : NULL;
+}
+
+uint32_t cluster_pause_ms(struct cluster *c, uint32_t i)
+{
+    return c->transport->peers[i].detector.pause_ms;
+}
+
 void cluster_link_up(struct cluster *c, uint32_t i, uint64_t now_ms)
 {
-    struct peer *peer = &c->peers[i];
+    struct peer *peer = &c->transport->peers[i];
 
     if (peer->link != PEER_DOWN) cluster_link_down(c, i, now_ms);
     link_out_open(peer->out);
     peer->connected_ms = now_ms;
     __atomic_fetch_add(&peer->connection_id, 1, __ATOMIC_RELAXED);
     peer_set_link(peer, PEER_AUTHENTICATING);
-    if (c->has_secret) {
+    if (c->membership->has_secret) {
         hello_prove(c, peer);
         cluster_wake(c);
     } else {
@@ -349,7 +378,7 @@ void cluster_link_up(struct cluster *c, uint32_t i, uint64_t now_ms)
 
 void cluster_link_down(struct cluster *c, uint32_t i, uint64_t now_ms)
 {
-    struct peer *peer = &c->peers[i];
+    struct peer *peer = &c->transport->peers[i];
     bool was_linked = peer_is_linked(peer);
 
     if (peer->link == PEER_DOWN) return;
@@ -379,12 +408,12 @@ static bool wal_is_backed_up(struct cluster *c)
 
     if (wal_is_behind(log)) return true;
     if (wal_accepts(log)) {
-        c->full_at = 0;
+        c->node->full_at = 0;
         return LOAD_RELAXED(c->wal_node->disk_stalled) &&
                position - wal_durable_position(log) > WAL_BUFFERED_MAX_BYTES;
     }
-    if (c->full_at == 0) c->full_at = position;
-    return position - c->full_at > c->wal_node->settings.segment_bytes / 4 ||
+    if (c->node->full_at == 0) c->node->full_at = position;
+    return position - c->node->full_at > c->wal_node->settings.segment_bytes / 4 ||
            position - wal_durable_position(log) > WAL_BUFFERED_MAX_BYTES;
 }
 
@@ -449,11 +478,11 @@ static bool is_routine(uint8_t kind, uint16_t channel, struct unpack u)
 int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t channel,
                   struct loom_slice payload, uint64_t now_ms, struct error *error)
 {
-    struct peer *peer = &c->peers[index];
+    struct peer *peer = &c->transport->peers[index];
     struct unpack u = unpack_of(payload);
     bool proof = hello_is_proof(kind, payload);
 
-    ASSERT(index < c->n_peers);
+    ASSERT(index < c->transport->n_peers);
     if (!(proof ? peer_admits(peer, kind) : peer_is_linked(peer)))
         return error_set(
             error, LOOM_E_INVALID,

@@ -48,9 +48,9 @@ struct history *history_open(struct wal_node *w, struct error *error)
         return NULL;
     }
     h->wal_node = w;
-    h->single_until = w->cluster->identity_file->state == CLUSTER_FILE_NOTHING
+    h->single_until = w->cluster->membership->identity_file->state == CLUSTER_FILE_NOTHING
                           ? UINT64_MAX
-                          : w->cluster->identity_file->single_until;
+                          : w->cluster->membership->identity_file->single_until;
     return h;
 }
 
@@ -529,7 +529,8 @@ static int is_restored(struct history *h, bool *ret, struct error *error)
 {
     struct raft_config config;
 
-    *ret = h->from_other_node && h->wal_node->cluster->identity_file->state == CLUSTER_FILE_NOTHING;
+    *ret = h->from_other_node &&
+           h->wal_node->cluster->membership->identity_file->state == CLUSTER_FILE_NOTHING;
     for (uint32_t i = 0; *ret && i < wal_node_n_ids(h->wal_node); i++) {
         struct raft_boot boot = boot_of(&h->past[i]);
         int rc = raft_boot_config(&boot, &config, error);
@@ -646,7 +647,7 @@ int history_start(struct history *h, uint64_t *ret_stamp_ms, struct error *error
     rc = is_restored(h, &restored, error);
     if (rc == 0 && h->has_standalone_writes && h->single_until == UINT64_MAX)
         rc = outdate_snapshots(h, restored, ret_stamp_ms, error);
-    h->wal_node->cluster->recovered = wal_position(h->wal_node->log);
+    h->wal_node->cluster->membership->recovered = wal_position(h->wal_node->log);
     if (rc == 0 && restored) rc = force_new_cluster(h->wal_node->cluster, error);
     if (rc == 0) rc = history_detach(h, ret_stamp_ms, error);
     for (uint32_t i = 0; rc == 0 && i < wal_node_ids_max(h->wal_node); i++) {

@@ -13,6 +13,7 @@
 #include "plugins/internal/cluster/forwarding/upload.h"
 #include "plugins/internal/cluster/group/read_report.h"
 #include "plugins/internal/cluster/group/split.h"
+#include "plugins/internal/cluster/membership/membership_layer.h"
 #include "plugins/internal/cluster/node/history.h"
 #include "plugins/internal/cluster/snapshot/install.h"
 #include "plugins/internal/cluster/snapshot/trailing.h"
@@ -152,7 +153,7 @@ static enum route_choice choose_route(struct submit_queue *queue, const struct c
                  c->settings.expect);
         return ROUTE_REFUSED;
     }
-    if (cluster_is_removed(c) || LOAD_RELAXED(c->is_unconfirmed)) {
+    if (cluster_is_removed(c) || LOAD_RELAXED(c->membership->is_unconfirmed)) {
         snprintf(why, capacity, "CLUSTERDOWN %s",
                  cluster_is_removed(c) ? CLUSTER_REMOVED : CLUSTER_UNCONFIRMED);
         return ROUTE_REFUSED;

@@ -75,7 +75,7 @@ struct settings_peer settings_peer_of(struct settings_protocol *p, uint64_t id)
 /* answer_and_unlock() confirms a record only if a restart would apply it again. */
 static void answer_and_unlock(struct settings_protocol *p, const struct settings_peer *peer)
 {
-    const struct record_state *state = &p->cluster->record;
+    const struct record_state *state = &p->cluster->groups->record;
     uint64_t applied_id = LOAD_ACQUIRE(state->applied_id), to = peer->id;
     char at[40 + SETTINGS_REASON_BYTES];
     struct pack out = pack_into(at, sizeof at);
@@ -150,8 +150,8 @@ static int receive_proposal(struct cluster *c, struct loom_slice record)
     if (!settings_record_is_valid(record)) return LOOM_E_INVALID;
     pthread_mutex_lock(&c->lock);
     if (settings_record_follows(record, &c->members->record)) {
-        settings_record_store(&c->record.proposed, record);
-        c->record.proposed_until_ms = now_ms + PROPOSAL_MS;
+        settings_record_store(&c->groups->record.proposed, record);
+        c->groups->record.proposed_until_ms = now_ms + PROPOSAL_MS;
     }
     pthread_mutex_unlock(&c->lock);
     cluster_wake(c);

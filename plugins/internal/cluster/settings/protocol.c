@@ -68,7 +68,8 @@ static void copy_table(struct settings_protocol *p)
         memcpy(p->members[i].name, node->name, sizeof node->name);
     }
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
-        if (peer_is_present(&c->peers[i]) && c->peers[i].members_epoch > c->members->epoch)
+        if (peer_is_present(&c->transport->peers[i]) &&
+            c->transport->peers[i].members_epoch > c->members->epoch)
             p->is_behind = true;
     text_add_bytes(&record, c->members->record.at, c->members->record.bytes);
     pthread_mutex_unlock(&c->lock);
@@ -81,8 +82,8 @@ static void copy_table(struct settings_protocol *p)
 static void note_applied(struct cluster *c, struct loom_slice record)
 {
     pthread_mutex_lock(&c->lock);
-    settings_record_store(&c->record.applied, record);
-    STORE_RELEASE(c->record.applied_id, settings_record_parse(record).id);
+    settings_record_store(&c->groups->record.applied, record);
+    STORE_RELEASE(c->groups->record.applied_id, settings_record_parse(record).id);
     pthread_mutex_unlock(&c->lock);
     cluster_wake(c);
 }
@@ -102,7 +103,7 @@ static int apply_record(struct settings_protocol *p, struct error *error)
     p->substituted_version = version;
     pthread_mutex_unlock(&p->lock);
     if (rc == 0) note_applied(c, text_bytes(&p->record));
-    STORE_RELAXED(c->record.has_failed, rc != 0);
+    STORE_RELAXED(c->groups->record.has_failed, rc != 0);
     p->next_apply_ms = rc != 0 || version != 0 ? clock_boot_ms() + SETTINGS_RETRY_MS : UINT64_MAX;
     SETTINGS_MEMBERS_EACH (member, p)
         if (version != 0) settings_answer(p, member->id);
@@ -460,8 +461,8 @@ int settings_protocol_open(struct settings_protocol *p, struct cluster *cluster,
         return error_set(error, LOOM_E_NOMEM, "out of memory for the settings");
     if (build_record(p, error) != 0) return error->code;
     note_applied(cluster, text_bytes(&p->next));
-    cluster->record.wake = hooks->wake;
-    cluster->record.arg = hooks->arg;
+    cluster->groups->record.wake = hooks->wake;
+    cluster->groups->record.arg = hooks->arg;
     cluster_listen(cluster, BROADCAST_SETTINGS, settings_receive, p);
     return 0;
 }
@@ -474,7 +475,7 @@ int settings_protocol_restore(struct settings_protocol *p, struct error *error)
 
 void settings_protocol_close(struct settings_protocol *p)
 {
-    p->cluster->record.wake = NULL;
+    p->cluster->groups->record.wake = NULL;
     for (size_t i = 0; i <= CLUSTER_NODES_MAX; i++) text_free(&p->peers[i].question);
     text_free(&p->record);
     text_free(&p->files);

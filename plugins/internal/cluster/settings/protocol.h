@@ -6,7 +6,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_SETTINGS_PROTOCOL_H
 #define PLUGINS_INTERNAL_CLUSTER_SETTINGS_PROTOCOL_H
 
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/node/node_layer.h"
 #include "plugins/internal/cluster/settings/list.h"
 
 #define SETTINGS_RETRY_MS 3000u /* The pause after a record that a node could not apply. */

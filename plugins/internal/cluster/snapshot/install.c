@@ -17,8 +17,9 @@ int install_receive_message(struct cluster *c, struct peer *peer, struct loom_sl
     switch (frame.kind) {
     case INSTALL_BEGIN:
     case INSTALL_CHUNK:
-    case INSTALL_END: return receiving_on_message(c->installs, peer, &frame, now_ms, error);
-    default: return sending_on_message(c->installs, peer, &frame, now_ms, error);
+    case INSTALL_END:
+        return receiving_on_message(c->snapshots->installs, peer, &frame, now_ms, error);
+    default: return sending_on_message(c->snapshots->installs, peer, &frame, now_ms, error);
     }
 }
 
@@ -64,20 +65,20 @@ int installs_open(struct cluster *c, struct error *error)
     /* Avoid reusing the transfer numbers from before a restart. */
     all->next_transfer = clock_boot_ms() << 20;
     sweep_part_files(all);
-    c->installs = all;
+    c->snapshots->installs = all;
     return 0;
 }
 
 void installs_close(struct cluster *c)
 {
-    struct installs *all = c->installs;
+    struct installs *all = c->snapshots->installs;
 
     if (all == NULL) return;
     sending_free_all(all);
     receiving_free_all(all);
     pthread_mutex_destroy(&all->lock);
     mem_free(MEM_OTHER, all);
-    c->installs = NULL;
+    c->snapshots->installs = NULL;
 }
 
 /* save_splits() requests a snapshot after a split, and again if that one is aborted or fails. Until
@@ -87,19 +88,20 @@ static void save_splits(struct cluster *c)
     struct wal_node *w = c->wal_node;
 
     if (installs_loading(c)) return;
-    if (LOAD_RELAXED(c->split_is_unsaved) &&
-        __atomic_exchange_n(&c->split_is_unsaved, false, __ATOMIC_ACQ_REL)) {
-        if (snapshotter_request(w)) c->installs->split_sequence = LOAD_RELAXED(w->sequence) + 1;
-        else STORE_RELAXED(c->split_is_unsaved, true);
-    } else if (LOAD_RELAXED(w->sequence) < c->installs->split_sequence) {
+    if (LOAD_RELAXED(c->groups->split_is_unsaved) &&
+        __atomic_exchange_n(&c->groups->split_is_unsaved, false, __ATOMIC_ACQ_REL)) {
+        if (snapshotter_request(w))
+            c->snapshots->installs->split_sequence = LOAD_RELAXED(w->sequence) + 1;
+        else STORE_RELAXED(c->groups->split_is_unsaved, true);
+    } else if (LOAD_RELAXED(w->sequence) < c->snapshots->installs->split_sequence) {
         snapshotter_request(w);
     }
 }
 
 uint64_t installs_tick(struct cluster *c, uint64_t now_ms)
 {
-    uint64_t sending = sending_tick(c->installs, now_ms);
-    uint64_t receiving = receiving_tick(c->installs, now_ms);
+    uint64_t sending = sending_tick(c->snapshots->installs, now_ms);
+    uint64_t receiving = receiving_tick(c->snapshots->installs, now_ms);
 
     save_splits(c);
     return sending < receiving ? sending : receiving;
@@ -107,25 +109,25 @@ uint64_t installs_tick(struct cluster *c, uint64_t now_ms)
 
 void install_peer_lost(struct cluster *c, struct peer *peer)
 {
-    sending_peer_lost(c->installs, peer, clock_boot_ms());
-    receiving_peer_lost(c->installs, peer);
+    sending_peer_lost(c->snapshots->installs, peer, clock_boot_ms());
+    receiving_peer_lost(c->snapshots->installs, peer);
 }
 
 bool installs_loading(const struct cluster *c)
 {
-    return c->installs != NULL && LOAD_RELAXED(c->installs->n_loading) > 0;
+    return c->snapshots->installs != NULL && LOAD_RELAXED(c->snapshots->installs->n_loading) > 0;
 }
 
 bool installs_pending(const struct cluster *c)
 {
-    return c->installs != NULL && LOAD_RELAXED(c->installs->n_waiting) > 0;
+    return c->snapshots->installs != NULL && LOAD_RELAXED(c->snapshots->installs->n_waiting) > 0;
 }
 
 /* ---- queries --------------------------------------------------------------------------------- */
 
 size_t cluster_installs(struct cluster *c, struct cluster_install *ret, size_t capacity)
 {
-    struct installs *all = c->installs;
+    struct installs *all = c->snapshots->installs;
     size_t n = 0;
 
     pthread_mutex_lock(&all->lock);

@@ -4,6 +4,7 @@
 #define PLUGINS_INTERNAL_CLUSTER_SNAPSHOT_INSTALL_H
 
 #include "plugins/internal/cluster/group/member.h"
+#include "plugins/internal/cluster/snapshot/snapshot_layer.h"
 
 /* Also deletes partial files left by a crash. */
 int installs_open(struct cluster *c, struct error *error);
@@ -38,5 +39,18 @@ uint64_t install_first_needed(struct cluster *c, uint32_t group);
  * waiting for a local snapshot to make it durable. [any-thread] */
 bool installs_loading(const struct cluster *c);
 bool installs_pending(const struct cluster *c);
+
+/* cluster_installs() lists the snapshot transfers that this node is sending or receiving. It stores
+ * at most capacity of them in ret and returns their number. */
+struct cluster_install {
+    uint32_t group;
+    uint64_t peer; /* Node id of the other side. */
+    bool sending;
+    const char *phase; /* Name of the current phase, in a word or two. */
+    uint64_t done_bytes, all_bytes;
+    /* For a sender: the attempts that broke off, unless this one is further than all of them. */
+    uint32_t n_failures;
+};
+size_t cluster_installs(struct cluster *cluster, struct cluster_install *ret, size_t capacity);
 
 #endif

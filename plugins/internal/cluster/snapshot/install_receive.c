@@ -163,7 +163,7 @@ static int64_t growth_bytes(struct cluster *c, const struct snapshot_file *file)
     struct group *group = cluster_group_at(c, file->group);
     const struct store *store = c->wal_node->store;
     int64_t bytes = (int64_t)MAX(file->raw_bytes + file->n_records * RECORD_OVERHEAD_BYTES,
-                                 file->n_records * c->deferrals[file->group].key_bytes);
+                                 file->n_records * c->snapshots->deferrals[file->group].key_bytes);
 
     stall_lock(&group->lock);
     uint32_t first = group->first_partition, n = group->n_partitions;
@@ -180,7 +180,7 @@ static enum install_refusal check_memory(struct installs *all, const struct inst
 {
     const struct store *store = all->c->wal_node->store;
     struct group *group = cluster_group_at(all->c, offer->file.group);
-    struct deferral *deferral = &all->c->deferrals[group->index];
+    struct deferral *deferral = &all->c->snapshots->deferrals[group->index];
     int64_t max = (int64_t)store_max_memory(store), bytes = growth_bytes(all->c, &offer->file);
     int64_t coming_bytes = 0;
 
@@ -627,7 +627,7 @@ static int check_restored_fit(const struct group *group, struct error *error)
 void install_load_step(struct group *group)
 {
     struct cluster *c = cluster_of(group);
-    struct receiving *a = c->installs->receiving[group->index];
+    struct receiving *a = c->snapshots->installs->receiving[group->index];
     struct error why = {0}, error;
     bool more = true;
     int rc = 0;
@@ -691,7 +691,7 @@ static void follow_load(struct installs *all, struct receiving *a, uint64_t now_
 
 void install_snapshot_done(struct cluster *c, struct group *group, uint64_t index)
 {
-    struct receiving *a = c->installs->receiving[group->index];
+    struct receiving *a = c->snapshots->installs->receiving[group->index];
     struct raft_update update;
     struct error error;
     bool awaits_snapshot = a != NULL && a->state == RECEIVING_LOADED && !a->installed;
@@ -709,8 +709,8 @@ void install_snapshot_done(struct cluster *c, struct group *group, uint64_t inde
     member_advance(NULL, group);
     /* After this store, the cluster thread may free `a`. */
     __atomic_store_n(&a->installed, 1, __ATOMIC_RELEASE);
-    __atomic_fetch_sub(&c->installs->n_waiting, 1, __ATOMIC_RELAXED);
-    __atomic_fetch_add(&c->n_transfers, 1, __ATOMIC_RELAXED);
+    __atomic_fetch_sub(&c->snapshots->installs->n_waiting, 1, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&c->snapshots->n_transfers, 1, __ATOMIC_RELAXED);
     cluster_wake(c);
 }
 

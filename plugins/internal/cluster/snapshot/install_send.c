@@ -42,7 +42,7 @@ static struct sending *sending_find(struct installs *all, const struct peer *pee
 void install_request_send(struct cluster *c, struct group *group,
                           const struct raft_message *message)
 {
-    struct installs *all = c->installs;
+    struct installs *all = c->snapshots->installs;
     struct peer *peer = peer_of_id(c, message->peer);
     struct sending *s, *new = NULL;
 
@@ -73,7 +73,7 @@ void install_request_send(struct cluster *c, struct group *group,
 
 uint64_t install_first_needed(struct cluster *c, uint32_t group)
 {
-    struct installs *all = c->installs;
+    struct installs *all = c->snapshots->installs;
     uint64_t from = UINT64_MAX;
 
     if (all == NULL) return from;
@@ -396,7 +396,7 @@ static void on_installed(struct installs *all, struct sending *s, uint64_t now_m
 {
     close_file(all, s);
     set_state(s, SENDING_DONE, now_ms);
-    __atomic_fetch_add(&all->c->n_transfers, 1, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&all->c->snapshots->n_transfers, 1, __ATOMIC_RELAXED);
     LOG_INFO("cluster",
              "snapshot transfer complete: group %u, node %s has installed the snapshot up to entry "
              "%" PRIu64,

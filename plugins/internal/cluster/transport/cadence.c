@@ -4,7 +4,7 @@
 #include <sys/param.h>
 
 #include "core/base/crc32c.h"
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/transport/transport_layer.h"
 
 /* An idle node sends gossip to this many peers per heartbeat, up to the longest interval. */
 #define PEERS_PER_BEAT 2u
@@ -22,7 +22,8 @@ uint64_t cadence_idle_ms(const struct cluster *c)
 {
     uint64_t n_linked = 0, heartbeat_ms = c->settings.heartbeat_ms;
 
-    for (uint32_t i = 0; i < cluster_n_peers(c); i++) n_linked += peer_is_linked(&c->peers[i]);
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        n_linked += peer_is_linked(&c->transport->peers[i]);
     return heartbeat_ms *
            MAX(MIN(n_linked / PEERS_PER_BEAT, CADENCE_IDLE_MAX_MS / heartbeat_ms), 1);
 }

@@ -1,6 +1,6 @@
 /* This file implements the table of peers and the record of group leaders (peer.h). It also sends
  * broadcasts to all peers. */
-#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/cluster/transport/transport_layer.h"
 
 #include <stdio.h>
 
@@ -14,18 +14,16 @@
 
 void peers_open_all(struct cluster *c)
 {
-    for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++) c->peers[i].index = i;
+    for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++) c->transport->peers[i].index = i;
 }
 
 void peers_close_all(struct cluster *c)
 {
     for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++) {
-        link_out_free(c->peers[i].out);
-        mem_free(MEM_OTHER, c->peers[i].acked);
-        mem_free(MEM_OTHER, c->peers[i].log_ends);
+        link_out_free(c->transport->peers[i].out);
+        mem_free(MEM_OTHER, c->transport->peers[i].acked);
+        mem_free(MEM_OTHER, c->transport->peers[i].log_ends);
     }
-    mem_free(MEM_OTHER, c->discovered);
-    c->discovered = NULL;
 }
 
 struct peer *peer_of_id(struct cluster *c, uint64_t id)
@@ -34,7 +32,8 @@ struct peer *peer_of_id(struct cluster *c, uint64_t id)
 
     if (id == 0) return NULL;
     for (uint32_t i = 0; i < n; i++)
-        if (__atomic_load_n(&c->peers[i].id, __ATOMIC_ACQUIRE) == id) return &c->peers[i];
+        if (__atomic_load_n(&c->transport->peers[i].id, __ATOMIC_ACQUIRE) == id)
+            return &c->transport->peers[i];
     return NULL;
 }
 
@@ -56,26 +55,19 @@ struct peer *peer_find_or_add(struct cluster *c, uint64_t id, uint64_t now_ms)
     if (peer != NULL) return peer;
     pthread_mutex_lock(&c->lock);
     for (uint32_t i = 0; i < CLUSTER_NODES_MAX && peer == NULL; i++)
-        if (is_free(c, &c->peers[i], now_ms)) peer = &c->peers[i];
+        if (is_free(c, &c->transport->peers[i], now_ms)) peer = &c->transport->peers[i];
     if (peer != NULL && peer->out == NULL) peer->out = link_out_new(HIGH_BYTES);
     if (peer != NULL && peer->out != NULL) {
         peer->members_epoch = peer->members_sent_ms = 0;
         peer->down_ms = now_ms;
         peer->detector = (struct detector){0};
         __atomic_store_n(&peer->id, id, __ATOMIC_RELEASE);
-        if (peer->index >= c->n_peers)
-            __atomic_store_n(&c->n_peers, peer->index + 1, __ATOMIC_RELEASE);
+        if (peer->index >= c->transport->n_peers)
+            __atomic_store_n(&c->transport->n_peers, peer->index + 1, __ATOMIC_RELEASE);
     }
     pthread_mutex_unlock(&c->lock);
     return peer != NULL && peer->out != NULL ? peer : NULL;
 }
-
-struct link_out *cluster_out(struct cluster *c, uint32_t i)
-{
-    return i < cluster_n_peers(c) ? c->peers[i].out : NULL;
-}
-
-uint32_t cluster_pause_ms(struct cluster *c, uint32_t i) { return c->peers[i].detector.pause_ms; }
 
 bool peer_send(struct peer *peer, uint8_t kind, uint16_t channel, const struct loom_slice *parts,
                size_t n_parts)
@@ -94,7 +86,7 @@ bool peer_send_control(struct peer *peer, enum link_kind kind, struct loom_slice
 void peers_send_control_all(struct cluster *c, enum link_kind kind, struct loom_slice message)
 {
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
-        peer_send_control(&c->peers[i], kind, message);
+        peer_send_control(&c->transport->peers[i], kind, message);
 }
 
 bool peer_admits(const struct peer *peer, uint8_t kind)
@@ -130,7 +122,7 @@ bool peer_reachable(const struct peer *peer)
 void peers_update_suspicion(struct cluster *c, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
-        struct peer *peer = &c->peers[i];
+        struct peer *peer = &c->transport->peers[i];
 
         STORE_RELAXED(peer->suspected,
                       peer_is_linked(peer) && detector_suspects(&peer->detector, now_ms));
@@ -144,7 +136,7 @@ struct leader_hint leader_with_term(struct cluster *c, uint32_t group)
     struct leader_hint hint;
 
     pthread_mutex_lock(&c->lock);
-    hint = c->leaders[group];
+    hint = c->transport->leaders[group];
     pthread_mutex_unlock(&c->lock);
     return hint;
 }
@@ -153,14 +145,14 @@ uint64_t leader_of(struct cluster *c, uint32_t group) { return leader_with_term(
 
 void leader_set(struct cluster *c, uint32_t group, uint64_t term, uint64_t id)
 {
-    c->leaders[group] = (struct leader_hint){term, id};
+    c->transport->leaders[group] = (struct leader_hint){term, id};
     if (group != wal_node_membership_id(c->wal_node))
-        __atomic_fetch_add(&c->leaders_version, 1, __ATOMIC_SEQ_CST);
+        __atomic_fetch_add(&c->transport->leaders_version, 1, __ATOMIC_SEQ_CST);
 }
 
 void leader_update(struct cluster *c, uint32_t group, uint64_t term, uint64_t id)
 {
-    const struct leader_hint *hint = &c->leaders[group];
+    const struct leader_hint *hint = &c->transport->leaders[group];
     bool changed = false;
 
     pthread_mutex_lock(&c->lock);
@@ -209,7 +201,8 @@ void peers_count_disk_faults(struct cluster *c)
     uint32_t n_faults = wal_node_disk_fault(c->wal_node) != DISK_FAULT_NONE, n_down = 0, n_nodes;
 
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
-        n_faults += !c->peers[i].is_reader && peer_disk_fault(&c->peers[i]) != DISK_FAULT_NONE;
+        n_faults += !c->transport->peers[i].is_reader &&
+                    peer_disk_fault(&c->transport->peers[i]) != DISK_FAULT_NONE;
     if (n_faults == 0) {
         STORE_RELAXED(c->wal_node->majority_at_fault, false);
         return;
@@ -239,7 +232,7 @@ uint32_t cluster_broadcast(struct cluster *c, enum broadcast_topic topic,
 
     if (bootstrap_state(c) != BOOTSTRAP_FORMED) return 0;
     for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
-        struct peer *peer = &c->peers[i];
+        struct peer *peer = &c->transport->peers[i];
 
         if (!peer_is_present(peer)) continue;
         n_dropped +=

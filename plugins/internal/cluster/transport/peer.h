@@ -3,10 +3,10 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_TRANSPORT_PEER_H
 #define PLUGINS_INTERNAL_CLUSTER_TRANSPORT_PEER_H
 
-#include "plugins/internal/cluster/node/cluster.h"
+#include "plugins/internal/cluster/base/cluster_base.h"
 #include "plugins/internal/cluster/transport/cadence.h"
 #include "plugins/internal/cluster/transport/detector.h"
-#include "plugins/internal/wal/state/node.h"
+#include "plugins/internal/cluster/transport/link.h"
 
 /* The state of the connection to a peer. PEER_AUTHENTICATING means that the peer is connected but
  * has not yet proven that it has the cluster secret. */
@@ -29,8 +29,9 @@ struct peer_epochs {
     struct epochs newest, in_force;
 };
 
-/* A peer is another node. Its index in cluster->peers never changes. The slot is reused for a
- * different node only after the peer has been disconnected for a long time and is not a member.
+/* A peer is another node. Its index in cluster->transport->peers never changes. The slot is reused
+ * for a different node only after the peer has been disconnected for a long time and is not a
+ * member.
  * Thread: The cluster thread writes the struct. cluster->lock protects the peer's identity and its
  * detector. */
 struct peer {
@@ -155,5 +156,9 @@ struct peer *peer_find_or_add(struct cluster *c, uint64_t id, uint64_t now_ms);
  * peer_address_split() parses that form and returns false if the address is invalid. */
 void peer_address(const char *host, uint16_t port, char *ret, size_t capacity);
 bool peer_address_split(const char *address, char *ret_host, size_t capacity, uint16_t *ret_port);
+
+/* cluster_broadcast() implements to_all() of struct broadcast_ops. [any-thread] */
+uint32_t cluster_broadcast(struct cluster *cluster, enum broadcast_topic topic,
+                           const struct loom_slice *parts, size_t n_parts);
 
 #endif

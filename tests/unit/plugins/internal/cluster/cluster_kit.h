@@ -14,6 +14,7 @@
 #include <criterion/criterion.h>
 
 #include "plugins/internal/cluster/membership/reconciler.h"
+#include "plugins/internal/cluster/node/node_layer.h"
 #include "tests/kit/disk_sim.h"
 
 #define KIT_NODES 11

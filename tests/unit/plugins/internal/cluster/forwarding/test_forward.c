@@ -50,7 +50,10 @@ static void failover(uint32_t n_answers)
     until_answered(&kit, &asked, n + n_answers);
 }
 
-static uint64_t n_repeated(void) { return from->cluster->n_replies_repeated + third->cluster->n_replies_repeated; }
+static uint64_t n_repeated(void)
+{
+    return from->cluster->forwarding->n_replies_repeated + third->cluster->forwarding->n_replies_repeated;
+}
 
 static char *text_of(size_t bytes)
 {
@@ -75,7 +78,7 @@ Test(forward, so_has_the_same_leader_over_a_new_link)
     kit_cut(&kit, leader->index, from->index, false);
     until_answered(&kit, &asked, 1);
     cr_assert_str_eq(asked.output, ":1\r\n");
-    cr_assert_eq(leader->cluster->n_replies_repeated, 1);
+    cr_assert_eq(leader->cluster->forwarding->n_replies_repeated, 1);
 }
 
 Test(forward, a_copy_waits_for_the_entry_that_is_on_its_way)
@@ -86,7 +89,7 @@ Test(forward, a_copy_waits_for_the_entry_that_is_on_its_way)
     streams->target.connection_id--; /* as if its link had been another: it is sent again at once */
     streams->check_ms = 0;
     until_answered(&kit, &asked, 1);
-    cr_assert_eq(from->cluster->n_forwards, 2);
+    cr_assert_eq(from->cluster->forwarding->n_forwards, 2);
     cr_assert_str_eq(asked.output, ":1\r\n");
     cr_assert_str_eq(answer_of(&asked, "INCR key"), ":2\r\n");
 }
@@ -164,7 +167,7 @@ Test(forward, a_large_reply_is_kept_whole_and_outlives_a_restart)
     kit_cut(&kit, third->index, from->index, false);
     until_answered(&kit, &asked, 1);
     cr_assert_eq(asked.bytes, (3u << 20) + strlen("$3145728\r\n\r\n"), "%s", asked.output);
-    cr_assert_eq(third->cluster->n_replies_repeated, 1);
+    cr_assert_eq(third->cluster->forwarding->n_replies_repeated, 1);
 }
 
 Test(forward, a_leader_that_is_deposed_repeats_its_own)
@@ -194,7 +197,7 @@ Test(forward, what_was_refused_unheard_is_not_done_behind_later_commands)
 
 static size_t kept_bytes(const struct kit_node *node)
 {
-    return reply_waiting(&replies_of(&group_of(node)->replies, from->cluster->forward_session_id)->bytes);
+    return reply_waiting(&replies_of(&group_of(node)->replies, from->cluster->forwarding->forward_session_id)->bytes);
 }
 
 Test(forward, a_full_window_delays_until_the_replies_have_come)
@@ -208,7 +211,7 @@ Test(forward, a_full_window_delays_until_the_replies_have_come)
     asked.session.waiting = SESSION_REQUESTS;
     say(&asked, "GETDEL b");
     say(&asked, "GETDEL c");
-    KIT_WHILE(&kit, replies_of(&group_of(leader)->replies, from->cluster->forward_session_id) == NULL ||
+    KIT_WHILE(&kit, replies_of(&group_of(leader)->replies, from->cluster->forwarding->forward_session_id) == NULL ||
                         kept_bytes(leader) < 36u << 20);
     ask(from, &small, "INCR other");
     kit_run(&kit, 8);

@@ -166,7 +166,7 @@ Test(local_reads, later_reads_follow_a_read_that_is_routed)
     reader.session.waiting = SESSION_REQUESTS;
     say(&reader, "GET key");
     submit_queue_flush_all(follower->queue, clock_unix_ms());
-    cr_assert_eq(follower->cluster->n_forwards, 2);
+    cr_assert_eq(follower->cluster->forwarding->n_forwards, 2);
     until_answered(&kit, &reader, 2);
 }
 
@@ -177,7 +177,7 @@ Test(local_reads, earlier_reads_precede_a_read_that_is_routed)
     reader.session.tracks = true; /* A follower forwards such a read. */
     say(&reader, "GET other");
     submit_queue_flush_all(follower->queue, clock_unix_ms());
-    cr_assert_eq(follower->cluster->n_forwards, 2);
+    cr_assert_eq(follower->cluster->forwarding->n_forwards, 2);
     until_answered(&kit, &reader, 2);
 }
 
@@ -191,5 +191,5 @@ Test(local_reads, a_locked_partition_does_not_stop_the_thread)
     partition_unlock(p);
     until_answered(&kit, &reader, 1);
     cr_assert_str_eq(reader.output, "*2\r\n" ONE ONE);
-    cr_assert_eq(follower->cluster->n_forwards, 1);
+    cr_assert_eq(follower->cluster->forwarding->n_forwards, 1);
 }

@@ -55,13 +55,13 @@ Test(route, a_command_for_the_leader_of_an_earlier_term_goes_back)
     struct kit_node *leader = open_three(&kit), *from = other(&kit, leader);
     struct cluster *c = from->cluster;
     struct asked asked;
-    uint64_t forwards = c->n_forwards;
+    uint64_t forwards = c->forwarding->n_forwards;
 
-    c->leaders[0].term--; /* as before an election that it has not heard of */
+    c->transport->leaders[0].term--; /* as before an election that it has not heard of */
     ask(from, &asked, "INCR key");
     for (int i = 0; i < 100 && asked.output[0] == '\0'; i++) kit_run(&kit, 20);
     cr_assert_str_eq(asked.output, ":1\r\n");
-    cr_assert_gt(c->n_forwards, forwards + 1, "it was taken at once");
+    cr_assert_gt(c->forwarding->n_forwards, forwards + 1, "it was taken at once");
     kit_close(&kit);
 }
 
@@ -71,7 +71,7 @@ Test(route, a_wrong_guess_does_not_hide_the_leader_of_that_term)
     struct kit_node *leader = open_three(&kit), *from = other(&kit, leader);
     struct asked asked;
 
-    from->cluster->leaders[0].id = other(&kit, from)->wal_node->self;
+    from->cluster->transport->leaders[0].id = other(&kit, from)->wal_node->self;
     ask(from, &asked, "INCR key");
     until_answered(&kit, &asked, 1);
     cr_assert_str_eq(asked.output, ":1\r\n");

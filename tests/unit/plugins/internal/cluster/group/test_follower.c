@@ -31,7 +31,7 @@ Test(follower, it_reads_every_answered_write_without_waiting_for_a_heartbeat)
         kit_run(&kit, 10);
         cr_assert(reader.n == i && reader.output[4] == (char)('0' + i), "%u: %s", i, reader.output);
     }
-    cr_assert_eq(from->cluster->n_forwards, 0);
+    cr_assert_eq(from->cluster->forwarding->n_forwards, 0);
 }
 
 Test(follower, a_pipeline_of_reads_shares_one_question)
@@ -39,7 +39,7 @@ Test(follower, a_pipeline_of_reads_shares_one_question)
     reader.session.waiting = SESSION_REQUESTS;
     for (int i = 0; i < 50; i++) say(&reader, "MGET a b");
     until_answered(&kit, &reader, 50);
-    cr_assert(from->cluster->n_forwards == 0 && from->cluster->n_reads_index == 1);
+    cr_assert(from->cluster->forwarding->n_forwards == 0 && from->cluster->groups->n_reads_index == 1);
 }
 
 Test(follower, reads_before_and_behind_a_change_go_with_it)
@@ -54,7 +54,7 @@ Test(follower, reads_before_and_behind_a_change_go_with_it)
     submit_queue_flush_all(from->queue, clock_unix_ms());
     cr_assert_str_eq(answer_of(&behind, "GET key"), "$1\r\n1\r\n");
     cr_assert_str_eq(reader.output, "$-1\r\n");
-    cr_assert_eq(from->cluster->n_forwards, 3);
+    cr_assert_eq(from->cluster->forwarding->n_forwards, 3);
 }
 
 Test(follower, a_read_outlives_the_leader)
@@ -71,7 +71,8 @@ Test(follower, keys_expire_by_the_leaders_clock)
     answer_of(&writer, "SET key 1 EX 100");
     group_timestamp(group_of(leader), clock_unix_ms() + 101000);
     cr_assert_str_eq(answer_of(&reader, "GET key"), "$-1\r\n");
-    cr_assert(from->cluster->n_forwards == 0 && store_used_bytes(from->store) == store_used_bytes(leader->store));
+    cr_assert(from->cluster->forwarding->n_forwards == 0 &&
+              store_used_bytes(from->store) == store_used_bytes(leader->store));
     cr_assert_gt(store_used_bytes(from->store), 0);
 }
 
@@ -108,7 +109,7 @@ Test(follower, keys_that_do_not_fit_in_one_request_are_sent_with_the_next)
     for (int i = 0; i < 500; i++) say(&reader, line);
     until_answered(&kit, &reader, 500);
     cr_assert_eq(leader_accesses() - before, 500);
-    cr_assert_eq(from->cluster->n_forwards, 0);
+    cr_assert_eq(from->cluster->forwarding->n_forwards, 0);
 }
 
 Test(follower, the_leaders_cluster_thread_only_queues_a_bounded_number_of_keys)
@@ -124,7 +125,7 @@ Test(follower, the_leaders_cluster_thread_only_queues_a_bounded_number_of_keys)
     reader.session.waiting = SESSION_REQUESTS;
     for (int i = 0; i < 4000; i++) say(&reader, line);
     until_answered(&kit, &reader, 4000);
-    cr_assert(leader_accesses() == before && from->cluster->n_forwards == 0);
+    cr_assert(leader_accesses() == before && from->cluster->forwarding->n_forwards == 0);
     leader->has_no_worker = false;
     kit_run(&kit, 2);
     uint64_t bytes = (leader_accesses() - before) * 403;

@@ -4,7 +4,7 @@
 
 TestSuite(member_election, .init = scratch_open, .fini = scratch_close);
 
-static uint64_t elections_of(const struct kit *kit, uint32_t i) { return kit->nodes[i].cluster->n_elections; }
+static uint64_t elections_of(const struct kit *kit, uint32_t i) { return kit->nodes[i].cluster->groups->n_elections; }
 
 static uint32_t leader_of_data(const struct kit *kit)
 {

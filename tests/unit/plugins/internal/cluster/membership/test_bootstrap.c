@@ -200,8 +200,8 @@ Test(bootstrap, SLOW_goes_on_after_a_crash_at_any_moment)
 
 static void run_until_in(struct kit *kit, uint32_t i, enum cluster_file_state state)
 {
-    for (int n = 0; n < 2000 && kit->nodes[i].cluster->identity_file->state != state; n++) kit_run(kit, 2);
-    cr_assert_eq(kit->nodes[i].cluster->identity_file->state, state, "node %u", i);
+    for (int n = 0; n < 2000 && kit->nodes[i].cluster->membership->identity_file->state != state; n++) kit_run(kit, 2);
+    cr_assert_eq(kit->nodes[i].cluster->membership->identity_file->state, state, "node %u", i);
 }
 
 Test(bootstrap, opens_when_all_have_joined)
@@ -214,13 +214,14 @@ Test(bootstrap, opens_when_all_have_joined)
     kit_run(&kit, 2); /* its vote is on its way, and it never asks to join */
     kit_crash(&kit, 2);
     kit_run(&kit, 5000);
-    for (uint32_t i = 0; i < 2; i++) cr_assert_eq(kit.nodes[i].cluster->identity_file->state, CLUSTER_FILE_JOINED);
+    for (uint32_t i = 0; i < 2; i++)
+        cr_assert_eq(kit.nodes[i].cluster->membership->identity_file->state, CLUSTER_FILE_JOINED);
     kit_start(&kit, 2);
     run_until_in(&kit, 0, CLUSTER_FILE_STARTED);
     kit_crash(&kit, 0);
     kit_until(&kit, kit_all_led, 5000);
     cr_assert(kit_set(&kit, "key", "value"));
-    cr_assert_geq(kit.nodes[1].cluster->protocol, PROTOCOL_NEWEST, "also without its founder");
+    cr_assert_geq(kit.nodes[1].cluster->transport->protocol, PROTOCOL_NEWEST, "also without its founder");
     kit_close(&kit);
 }
 
@@ -236,12 +237,12 @@ Test(bootstrap, opens_without_one_that_has_joined_but_not_without_two)
     kit_crash(&kit, 1);
     kit_crash(&kit, 2);
     kit_run(&kit, 5000);
-    cr_assert_eq(kit.nodes[0].cluster->identity_file->state, CLUSTER_FILE_JOINED);
+    cr_assert_eq(kit.nodes[0].cluster->membership->identity_file->state, CLUSTER_FILE_JOINED);
     kit_start(&kit, 1);
     run_until_in(&kit, 0, CLUSTER_FILE_STARTED);
     for (uint32_t i = 0; i < wal_node_n_ids(kit.nodes[0].cluster->wal_node); i++)
         cr_assert_eq(member_majority(cluster_group_at(kit.nodes[0].cluster, i)->member), 2);
-    cr_assert_geq(kit.nodes[0].cluster->protocol, PROTOCOL_NEWEST);
+    cr_assert_geq(kit.nodes[0].cluster->transport->protocol, PROTOCOL_NEWEST);
     kit_start(&kit, 2);
     kit_until(&kit, kit_settled, 30000);
     check_active(&kit, 3);
@@ -296,7 +297,7 @@ static void split_votes(struct kit *kit)
     kit_stop(kit, 5);
     kit_run(kit, 1000);
     for (uint32_t i = 0; i < 2; i++) {
-        cr_assert_eq(kit->nodes[i].cluster->identity_file->state, CLUSTER_FILE_ACCEPTED);
+        cr_assert_eq(kit->nodes[i].cluster->membership->identity_file->state, CLUSTER_FILE_ACCEPTED);
         cr_assert_arr_eq(kit->nodes[2 + 2 * i].cluster->id, kit->nodes[i].cluster->id, 16);
     }
 }
@@ -315,7 +316,7 @@ Test(bootstrap, a_vote_is_kept_until_its_bootstrap_node_releases_it)
     kit_start(&kit, voter);
     kit_run(&kit, 5000);
     cr_assert_arr_eq(kit.nodes[voter].cluster->id, kit.nodes[loses].cluster->id, 16);
-    cr_assert_eq(kit.nodes[wins].cluster->identity_file->state, CLUSTER_FILE_ACCEPTED);
+    cr_assert_eq(kit.nodes[wins].cluster->membership->identity_file->state, CLUSTER_FILE_ACCEPTED);
     kit_cut(&kit, wins, loses, false);
     kit_cut(&kit, voter, loses, false);
     run_until_in(&kit, voter, CLUSTER_FILE_NOTHING);
@@ -349,7 +350,8 @@ Test(bootstrap, half_of_the_votes_found_nothing)
     kit_start_all(&kit);
     discover(&kit, 6, false);
     kit_run(&kit, 5000);
-    for (uint32_t i = 0; i < 6; i++) cr_assert_eq(kit.nodes[i].cluster->identity_file->state, CLUSTER_FILE_ACCEPTED);
+    for (uint32_t i = 0; i < 6; i++)
+        cr_assert_eq(kit.nodes[i].cluster->membership->identity_file->state, CLUSTER_FILE_ACCEPTED);
     for (uint32_t i = 0; i < 6; i++) kit_isolate(&kit, i, false);
     kit_until(&kit, kit_settled, 30000);
     check_active(&kit, 6);

@@ -21,7 +21,8 @@ static const char *withdrawn_after(const char *faults, uint64_t ms)
         fitness_set_faults(kit.nodes[i].cluster, own, false);
     }
     kit_run(&kit, ms);
-    for (size_t i = 0; faults[i] != '\0'; i++) marks[i] = kit.nodes[i].cluster->fitness.own.is_withdrawn ? 'W' : '.';
+    for (size_t i = 0; faults[i] != '\0'; i++)
+        marks[i] = kit.nodes[i].cluster->membership->fitness.own.is_withdrawn ? 'W' : '.';
     return marks;
 }
 
@@ -82,9 +83,9 @@ Test(fitness, a_retry_ends_a_probation_only_if_its_cause_has_ended)
     for (int i = 0; i < 20; i++, kit_run(&kit, 100)) cr_assert(fitness_is_impaired(c));
     fitness_set_faults(c, (struct node_faults){0}, false);
     kit_run(&kit, 1000);
-    cr_assert(c->fitness.own.is_on_probation);
+    cr_assert(c->membership->fitness.own.is_on_probation);
     fitness_set_faults(c, (struct node_faults){0}, true);
     kit_run(&kit, 1000);
-    cr_assert_not(c->fitness.own.is_on_probation);
+    cr_assert_not(c->membership->fitness.own.is_on_probation);
     kit_close(&kit);
 }

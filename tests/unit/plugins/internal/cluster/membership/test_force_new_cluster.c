@@ -53,9 +53,9 @@ static void survivor(struct kit *kit)
     kit_run(kit, 1000);
     cr_assert_eq(cluster_recover_unsafe(kit->nodes[0].cluster, false, &error), LOOM_E_BUSY, "%s", error.text);
     kit_run(kit, 5000);
-    kit->nodes[0].cluster->force.state = FORCE_CHECKING; /* another operator is being answered */
+    kit->nodes[0].cluster->membership->force.state = FORCE_CHECKING; /* another operator is being answered */
     cr_assert_eq(cluster_recover_unsafe(kit->nodes[0].cluster, false, &error), LOOM_E_BUSY);
-    kit->nodes[0].cluster->force.state = FORCE_IDLE;
+    kit->nodes[0].cluster->membership->force.state = FORCE_IDLE;
     cr_assert_eq(cluster_recover_unsafe(kit->nodes[0].cluster, false, &error), 0, "%s", error.text);
     cr_assert_eq(cluster_recover_unsafe(kit->nodes[0].cluster, false, &error), LOOM_E_BUSY);
     kit_run(kit, 2000);
@@ -156,7 +156,7 @@ Test(force_new_cluster, the_survivor_that_has_most)
     cr_assert_eq(cluster_recover_unsafe(kit.nodes[1].cluster, false, &error), LOOM_E_BUSY);
     cr_assert(strstr(error.text, "is installing a snapshot of group 0") != NULL, "%s", error.text);
     cr_assert_eq(cluster_recover_unsafe(kit.nodes[0].cluster, true, &error), 0, "%s", error.text);
-    kit.nodes[0].cluster->force.state = FORCE_IDLE;
+    kit.nodes[0].cluster->membership->force.state = FORCE_IDLE;
     cr_assert_eq(cluster_recover_unsafe(kit.nodes[0].cluster, false, &error), LOOM_E_BUSY);
     cr_assert(strstr(error.text, "'node-b' has not reported") != NULL, "%s", error.text);
     loads(&kit, 1, false);

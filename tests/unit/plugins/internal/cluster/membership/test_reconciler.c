@@ -170,7 +170,7 @@ static bool is_table_applied(struct kit *kit)
     for (uint32_t i = 0; i < 4; i++) {
         const struct cluster *c = kit->nodes[i].cluster;
 
-        if (cluster_group_at(c, 4)->member->voters.belongs && c->applied_members->epoch < c->members->epoch)
+        if (cluster_group_at(c, 4)->member->voters.belongs && c->groups->applied_members->epoch < c->members->epoch)
             return false;
     }
     return true;
@@ -192,7 +192,7 @@ Test(reconciler, the_registry_outlives_everybody)
         const struct cluster *c = kit.nodes[i].cluster;
 
         cr_assert_eq(c->members->epoch, epoch);
-        if (cluster_group_at(c, 4)->member->voters.belongs) cr_assert_eq(c->applied_members->epoch, epoch);
+        if (cluster_group_at(c, 4)->member->voters.belongs) cr_assert_eq(c->groups->applied_members->epoch, epoch);
     }
     kit_close(&kit);
 }

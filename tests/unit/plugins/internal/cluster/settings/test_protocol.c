@@ -32,7 +32,7 @@ static void expect_record(uint64_t id, uint32_t replicas)
         const struct cluster *c = kit.nodes[i].cluster;
 
         cr_assert_eq(settings_record_id(&c->members->record), id);
-        cr_assert_eq(c->record.secured_id, id);
+        cr_assert_eq(c->groups->record.secured_id, id);
         cr_assert_eq(c->members->replicas, replicas);
     }
 }

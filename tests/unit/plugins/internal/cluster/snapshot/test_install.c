@@ -11,6 +11,7 @@
 #include "core/store/store_private.h"
 #include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/membership/reconciler.h"
+#include "plugins/internal/cluster/node/node_layer.h"
 #include "plugins/internal/cluster/placement/members.h"
 #include "plugins/internal/cluster/snapshot/install_private.h"
 #include "plugins/internal/wal/state/sequencer.h"
@@ -26,7 +27,7 @@ TestSuite(install, .timeout = 120);
 
 struct node {
     struct wal_node_kit kit;
-    struct cluster cluster;
+    struct cluster_layers layers;
     bool cut;                                 /* nothing gets to it, or from it */
     uint64_t n_frames[INSTALL_INSTALLED + 1]; /* that it has sent */
     uint64_t bytes;                           /* of chunks */
@@ -51,31 +52,32 @@ static void no_wake(void *arg) { (void)arg; }
 static void belong(struct cluster *c, struct error *error)
 {
     cr_assert_eq(cluster_file_open(c, error), 0, "%s", error->text);
-    c->identity_file->state = CLUSTER_FILE_STARTED;
+    c->membership->identity_file->state = CLUSTER_FILE_STARTED;
     cluster_file_publish(c);
 }
 
 static int opened(struct wal_node_kit *kit)
 {
     struct node *node = kit->setup.arg, *other = &nodes[node == &nodes[0]];
-    struct cluster *c = &node->cluster;
 
-    memset(c, 0, sizeof *c);
+    memset(&node->layers, 0, sizeof node->layers);
+    struct cluster *c = cluster_connect_layers(&node->layers);
+
     c->wal_node = kit->wal_node;
     c->wal_node->cluster = c;
     c->wal_node->sequencer = &sequencer_replicated;
     c->settings = (struct cluster_settings){.election_ms = 300, .heartbeat_ms = 100, .wait_ms = 1000, .wake = no_wake};
     cr_assert_eq(wal_node_attach_logs(kit->wal_node, &kit->error), 0);
     cr_assert_eq(reconciler_open(c, &kit->error), 0);
-    c->record.is_awaited = false; /* These nodes have no membership group that could bring the record. */
+    c->groups->record.is_awaited = false; /* These nodes have no membership group that could bring the record. */
     pthread_mutex_init(&c->lock, NULL);
     belong(c, &kit->error);
     peers_open_all(c);
-    c->n_peers = 1;
-    c->peers[0].out = link_out_new(64u << 20);
-    link_out_open(c->peers[0].out);
-    c->peers[0].id = other == &nodes[0] ? 1 : 2;
-    snprintf(c->peers[0].name, sizeof c->peers[0].name, "%s", other == &nodes[0] ? "one" : "two");
+    c->transport->n_peers = 1;
+    c->transport->peers[0].out = link_out_new(64u << 20);
+    link_out_open(c->transport->peers[0].out);
+    c->transport->peers[0].id = other == &nodes[0] ? 1 : 2;
+    snprintf(c->transport->peers[0].name, sizeof c->transport->peers[0].name, "%s", other == &nodes[0] ? "one" : "two");
     kit->wal_node->self = node == &nodes[0] ? 1 : 2;
     cr_assert_eq(checks_open(c, &kit->error), 0);
     return installs_open(c, &kit->error);
@@ -84,7 +86,7 @@ static int opened(struct wal_node_kit *kit)
 static void closing(struct wal_node_kit *kit)
 {
     struct node *node = kit->setup.arg;
-    struct cluster *c = &node->cluster;
+    struct cluster *c = &node->layers.cluster;
 
     for (uint32_t i = 0; i < wal_node_ids_max(c->wal_node); i++) {
         struct group *group = cluster_group_at(c, i);
@@ -96,9 +98,9 @@ static void closing(struct wal_node_kit *kit)
     cluster_file_close(c);
     installs_close(c);
     checks_close(c);
-    link_out_free(c->peers[0].out);
+    link_out_free(c->transport->peers[0].out);
     reconciler_close(c);
-    message_in_free(&c->in);
+    message_in_free(&c->groups->in);
     c->wal_node->cluster = NULL;
     c->wal_node->sequencer = &sequencer_standalone;
 }
@@ -106,8 +108,8 @@ static void closing(struct wal_node_kit *kit)
 static void start(struct node *node)
 {
     cr_assert_eq(wal_node_kit_start(&node->kit), 0, "%s", node->kit.error.text);
-    node->cluster.queue = node->kit.queues[0].queue;
-    node->cluster.started = true;
+    node->layers.cluster.queue = node->kit.queues[0].queue;
+    node->layers.cluster.started = true;
 }
 
 static void make(uint32_t i)
@@ -136,7 +138,8 @@ static void begin(void)
     make(0);
     make(1);
     for (uint32_t i = 0; i <= GROUPS; i++)
-        cr_assert_eq(member_bootstrap(cluster_group_at(&nodes[0].cluster, i), &config, 1, &error), 0, "%s", error.text);
+        cr_assert_eq(member_bootstrap(cluster_group_at(&nodes[0].layers.cluster, i), &config, 1, &error), 0, "%s",
+                     error.text);
 }
 
 static void end(void)
@@ -158,17 +161,17 @@ static void end(void)
 static int deliver(void *arg, uint8_t kind, uint16_t stream, struct loom_slice payload, struct error *error)
 {
     struct node *from = arg, *to = &nodes[from == &nodes[0]];
-    struct cluster *c = &to->cluster;
+    struct cluster *c = &to->layers.cluster;
     char *bytes = (char *)(uintptr_t)payload.data;
 
     if (kind == LINK_SNAPSHOT) {
         from->n_frames[(uint8_t)bytes[0]]++;
         if (bytes[0] == INSTALL_CHUNK) from->bytes += payload.len - 21;
         if (bytes[0] == INSTALL_CHUNK && from->n_frames[INSTALL_CHUNK] == spoil) bytes[payload.len / 2] ^= 1;
-        return install_receive_message(c, &c->peers[0], payload, clock_boot_ms(), error);
+        return install_receive_message(c, &c->transport->peers[0], payload, clock_boot_ms(), error);
     }
     cr_assert_eq(kind, LINK_RAFT);
-    return member_receive(c->queue, cluster_group_at(c, stream - LINK_CHANNEL_GROUP), &c->peers[0], payload,
+    return member_receive(c->queue, cluster_group_at(c, stream - LINK_CHANNEL_GROUP), &c->transport->peers[0], payload,
                           clock_boot_ms(), error);
 }
 
@@ -177,7 +180,7 @@ static bool carry(struct node *from, struct link_in *in)
 {
     static char capacity[LINK_CHUNK_BYTES + 64];
     struct error error = {0};
-    size_t bytes = link_take(from->cluster.peers[0].out, capacity, sizeof capacity);
+    size_t bytes = link_take(from->layers.cluster.transport->peers[0].out, capacity, sizeof capacity);
 
     if (bytes == 0) return false;
     cr_assert_eq(link_feed(in, slice_of(capacity, bytes), LINK_MESSAGE_MAX, deliver, from, &error), 0, "%s",
@@ -189,7 +192,7 @@ static struct link_in *ins[2];
 
 static void turn(struct node *node)
 {
-    struct cluster *c = &node->cluster;
+    struct cluster *c = &node->layers.cluster;
 
     cr_assert_eq(wal_flush(node->kit.wal_node->log, 20000), 0);
     for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++)
@@ -228,14 +231,14 @@ static bool pass(uint32_t ms, bool (*done)(void))
 static void cut_link(void)
 {
     for (uint32_t k = 0; k < 2; k++) {
-        struct peer *peer = &nodes[k].cluster.peers[0];
+        struct peer *peer = &nodes[k].layers.cluster.transport->peers[0];
 
         if (ins[k] == NULL) continue;
         link_in_free(ins[k]);
         ins[k] = NULL;
         peer->link = PEER_DOWN;
         link_out_close(peer->out);
-        if (nodes[k].kit.wal_node != NULL) install_peer_lost(&nodes[k].cluster, peer);
+        if (nodes[k].kit.wal_node != NULL) install_peer_lost(&nodes[k].layers.cluster, peer);
     }
 }
 
@@ -243,8 +246,8 @@ static void join_link(void)
 {
     for (uint32_t k = 0; k < 2; k++) {
         ins[k] = link_in_new();
-        link_out_open(nodes[k].cluster.peers[0].out);
-        nodes[k].cluster.peers[0].link = PEER_LINKED;
+        link_out_open(nodes[k].layers.cluster.transport->peers[0].out);
+        nodes[k].layers.cluster.transport->peers[0].link = PEER_LINKED;
     }
 }
 
@@ -288,8 +291,8 @@ static void fill(uint32_t group, uint32_t first, uint32_t n, uint32_t bytes)
 static bool applied(void)
 {
     for (uint32_t i = 0; i <= GROUPS; i++) {
-        const struct group *one = cluster_group_at(&nodes[0].cluster, i);
-        const struct group *two = cluster_group_at(&nodes[1].cluster, i);
+        const struct group *one = cluster_group_at(&nodes[0].layers.cluster, i);
+        const struct group *two = cluster_group_at(&nodes[1].layers.cluster, i);
 
         if (two->applied != one->last_index || member_installing(two->member)) return false;
     }
@@ -301,8 +304,8 @@ static void same(void)
     for (uint32_t i = 0; i < GROUPS; i++)
         cr_assert_eq(wal_node_kit_digest(&nodes[0].kit, i), wal_node_kit_digest(&nodes[1].kit, i), "group %u", i);
     cr_assert_eq(wal_node_kit_items(&nodes[0].kit), wal_node_kit_items(&nodes[1].kit));
-    cr_assert_eq(memcmp(nodes[1].cluster.members, nodes[0].cluster.members, sizeof(struct members)), 0);
-    cr_assert_eq(nodes[1].cluster.members->epoch, 1);
+    cr_assert_eq(memcmp(nodes[1].layers.cluster.members, nodes[0].layers.cluster.members, sizeof(struct members)), 0);
+    cr_assert_eq(nodes[1].layers.cluster.members->epoch, 1);
 }
 
 static void snapshot(struct node *node)
@@ -342,7 +345,7 @@ static void found(void)
     int n = members_command_encode(&command, bytes, &error);
 
     cr_assert_gt(n, 0, "%s", error.text);
-    submit(cluster_group_at(&nodes[0].cluster, GROUPS), RAFT_COMMAND, slice_of(bytes, (size_t)n));
+    submit(cluster_group_at(&nodes[0].layers.cluster, GROUPS), RAFT_COMMAND, slice_of(bytes, (size_t)n));
 }
 
 /* lag - the leader has data that its log does not hold any more. */
@@ -352,13 +355,13 @@ static void lag(uint32_t n, uint32_t bytes)
 
     begin();
     pass(200, NULL);
-    metadata = cluster_group_at(&nodes[0].cluster, GROUPS);
+    metadata = cluster_group_at(&nodes[0].layers.cluster, GROUPS);
     for (uint32_t g = 0; g < 2; g++) fill(g, 0, n, bytes);
     found();
     for (uint32_t i = 0; i < 20; i++) submit(metadata, RAFT_BARRIER, (struct loom_slice){0});
     pass(100, NULL);
     snapshot(&nodes[0]);
-    cr_assert_gt(raft_first_index(cluster_group_at(&nodes[0].cluster, 0)->raft), n - 10);
+    cr_assert_gt(raft_first_index(cluster_group_at(&nodes[0].layers.cluster, 0)->raft), n - 10);
 }
 
 static size_t n_parts(const struct node *node)
@@ -385,11 +388,11 @@ static size_t file_bytes(const struct node *node, uint32_t group)
 Test(install, waits_for_the_settings_record)
 {
     lag(300, 3000);
-    nodes[1].cluster.record.is_awaited = true;
+    nodes[1].layers.cluster.groups->record.is_awaited = true;
     join_link();
     cr_assert_not(pass(2000, applied));
     cr_assert_eq(nodes[1].n_frames[INSTALL_VERIFIED], 1, "only the membership group");
-    nodes[1].cluster.record.is_awaited = false;
+    nodes[1].layers.cluster.groups->record.is_awaited = false;
     cr_assert(pass(20000, applied));
     same();
 }
@@ -397,12 +400,12 @@ Test(install, waits_for_the_settings_record)
 Test(install, brings_a_lagging_member_up_to_date)
 {
     lag(300, 3000);
-    cr_assert_eq(nodes[1].cluster.members->epoch, 0);
+    cr_assert_eq(nodes[1].layers.cluster.members->epoch, 0);
     join_link();
     cr_assert(pass(20000, applied));
     same();
     cr_assert_eq(nodes[1].n_frames[INSTALL_VERIFIED], 3, "two groups with data, and the registry");
-    cr_assert_eq(nodes[1].cluster.n_transfers, 3);
+    cr_assert_eq(nodes[1].layers.cluster.snapshots->n_transfers, 3);
     cr_assert_eq(n_parts(&nodes[1]), 0);
     cr_assert(wal_node_kit_verify(&nodes[1].kit));
     /* From here on the log is enough, also for what was written meanwhile. */
@@ -431,12 +434,12 @@ Test(install, goes_on_where_a_lost_link_left_it)
 
     lag(1000, 3000);
     size = 0;
-    nodes[0].cluster.settings.transfer_rate_bytes = 5000000;
+    nodes[0].layers.cluster.settings.transfer_rate_bytes = 5000000;
     join_link();
     cr_assert(pass(20000, some_chunks));
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
-        if (nodes[1].cluster.installs->receiving[i] != NULL)
-            size += nodes[1].cluster.installs->receiving[i]->offer.file.file_bytes;
+        if (nodes[1].layers.cluster.snapshots->installs->receiving[i] != NULL)
+            size += nodes[1].layers.cluster.snapshots->installs->receiving[i]->offer.file.file_bytes;
     cut_link();
     bytes = nodes[0].bytes;
     n_begun = nodes[0].n_frames[INSTALL_BEGIN]; /* the registry's, too, if its heartbeat came first */
@@ -464,10 +467,10 @@ Test(install, tells_a_sender_that_another_offer_has_replaced_its_transfer)
     struct error error;
 
     lag(1000, 3000);
-    nodes[0].cluster.settings.transfer_rate_bytes = 5000000;
+    nodes[0].layers.cluster.settings.transfer_rate_bytes = 5000000;
     join_link();
     cr_assert(pass(20000, some_chunks));
-    struct installs *all = nodes[1].cluster.installs;
+    struct installs *all = nodes[1].layers.cluster.snapshots->installs;
     const struct receiving *first = all->receiving[all->receiving[0] != NULL ? 0 : 1];
 
     cr_assert_not_null(first);
@@ -478,7 +481,8 @@ Test(install, tells_a_sender_that_another_offer_has_replaced_its_transfer)
     cr_assert_eq(all->receiving[frame.offer.file.group]->peer, &new_leader);
     pass(10, NULL);
     cr_assert_eq(nodes[1].n_frames[INSTALL_REFUSE], 1);
-    cr_assert_eq(install_first_needed(&nodes[0].cluster, frame.offer.file.group), UINT64_MAX, "the sender has stopped");
+    cr_assert_eq(install_first_needed(&nodes[0].layers.cluster, frame.offer.file.group), UINT64_MAX,
+                 "the sender has stopped");
     cut_link();
     end();
 }
@@ -486,15 +490,15 @@ Test(install, tells_a_sender_that_another_offer_has_replaced_its_transfer)
 static bool any_install(void)
 {
     for (uint32_t i = 0; i < GROUPS; i++)
-        if (member_installing(cluster_group_at(&nodes[1].cluster, i)->member)) return true;
+        if (member_installing(cluster_group_at(&nodes[1].layers.cluster, i)->member)) return true;
     return false;
 }
 
 static bool any_load(void)
 {
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
-        if (nodes[1].cluster.installs->receiving[i] != NULL &&
-            nodes[1].cluster.installs->receiving[i]->state == RECEIVING_LOAD)
+        if (nodes[1].layers.cluster.snapshots->installs->receiving[i] != NULL &&
+            nodes[1].layers.cluster.snapshots->installs->receiving[i]->state == RECEIVING_LOAD)
             return true;
     return false;
 }
@@ -513,7 +517,7 @@ Test(install, begins_again_after_a_crash)
         start(&nodes[1]);
         cr_assert_eq(n_parts(&nodes[1]), 0, "swept");
         cr_assert_eq(wal_node_kit_items(&nodes[1].kit), 0);
-        for (uint32_t i = 0; i < 2; i++) cr_assert_eq(cluster_group_at(&nodes[1].cluster, i)->applied, 0);
+        for (uint32_t i = 0; i < 2; i++) cr_assert_eq(cluster_group_at(&nodes[1].layers.cluster, i)->applied, 0);
         join_link();
         cr_assert(pass(20000, applied));
         same();
@@ -550,8 +554,8 @@ Test(install, checks_the_whole_file)
     join_link();
     pass(3000, NULL);
     cr_assert_geq(nodes[1].n_frames[INSTALL_REFUSE], 1);
-    cr_assert(!member_installing(cluster_group_at(&nodes[1].cluster, 0)->member));
-    cr_assert_eq(cluster_group_at(&nodes[1].cluster, 0)->applied, 0);
+    cr_assert(!member_installing(cluster_group_at(&nodes[1].layers.cluster, 0)->member));
+    cr_assert_eq(cluster_group_at(&nodes[1].layers.cluster, 0)->applied, 0);
     fill(0, 5000, 10, 10);
     snapshot(&nodes[0]); /* a newer one is good */
     cr_assert(pass(40000, applied));
@@ -565,7 +569,7 @@ Test(install, is_no_faster_than_asked)
     uint64_t before_us;
 
     lag(400, 3000);
-    nodes[0].cluster.settings.transfer_rate_bytes = 500000;
+    nodes[0].layers.cluster.settings.transfer_rate_bytes = 500000;
     join_link();
     before_us = now_us;
     cr_assert(pass(60000, applied));
@@ -584,18 +588,18 @@ Test(install, keeps_the_entries_behind_it)
     struct group *group;
 
     lag(1000, 3000);
-    group = cluster_group_at(&nodes[0].cluster, 0);
+    group = cluster_group_at(&nodes[0].layers.cluster, 0);
     index = group->applied;
-    nodes[0].cluster.settings.transfer_rate_bytes = 500000;
+    nodes[0].layers.cluster.settings.transfer_rate_bytes = 500000;
     join_link();
     cr_assert(pass(20000, some_chunks));
-    cr_assert_neq(install_first_needed(&nodes[0].cluster, 0) == UINT64_MAX,
-                  install_first_needed(&nodes[0].cluster, 1) == UINT64_MAX, "one at a time");
+    cr_assert_neq(install_first_needed(&nodes[0].layers.cluster, 0) == UINT64_MAX,
+                  install_first_needed(&nodes[0].layers.cluster, 1) == UINT64_MAX, "one at a time");
     for (uint32_t i = 0; i < 3; i++) {
         for (uint32_t g = 0; g < 2; g++) fill(g, 2000 + 100 * i, 50, 100);
         snapshot(&nodes[0]);
     }
-    if (install_first_needed(&nodes[0].cluster, 0) != UINT64_MAX)
+    if (install_first_needed(&nodes[0].layers.cluster, 0) != UINT64_MAX)
         cr_assert_leq(raft_first_index(group->raft), index + 1);
     cr_assert(pass(60000, applied));
     same();
@@ -609,17 +613,17 @@ Test(install, shows_what_is_in_progress)
     size_t n;
 
     lag(1000, 3000);
-    nodes[0].cluster.settings.transfer_rate_bytes = 5000000;
+    nodes[0].layers.cluster.settings.transfer_rate_bytes = 5000000;
     join_link();
     cr_assert(pass(20000, some_chunks));
-    n = cluster_installs(&nodes[0].cluster, views, 8);
+    n = cluster_installs(&nodes[0].layers.cluster, views, 8);
     cr_assert_geq(n, 1);
     for (size_t i = 0; i < n; i++) {
         cr_assert(views[i].sending);
         cr_assert_eq(views[i].peer, 2);
         cr_assert_leq(views[i].done_bytes, views[i].all_bytes);
     }
-    n = cluster_installs(&nodes[1].cluster, views, 8);
+    n = cluster_installs(&nodes[1].layers.cluster, views, 8);
     cr_assert_geq(n, 1);
     cr_assert(!views[0].sending);
     cr_assert_gt(views[0].done_bytes, 0);
@@ -635,7 +639,7 @@ Test(install, lets_the_log_go)
     uint64_t oldest, index;
 
     lag(100, 100);
-    idle = cluster_group_at(&nodes[0].cluster, 0);
+    idle = cluster_group_at(&nodes[0].layers.cluster, 0);
     index = idle->applied;
     oldest = wal_oldest(nodes[0].kit.wal_node->log);
     for (uint32_t i = 0; i < 4; i++) {

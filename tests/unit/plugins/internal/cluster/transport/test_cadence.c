@@ -53,7 +53,7 @@ Test(cadence, an_idle_node_polls_its_groups_once_per_heartbeat)
     for (uint32_t ms = 0; ms < 10 * HEARTBEAT_MS; ms += 2) {
         kit_run(&kit, 2); /* This is one step of the kit. */
         for (uint32_t i = 0; i < N; i++)
-            n_polls[i] += kit.nodes[i].cluster->timers_ran_ms == kit.nodes[i].cluster->now_ms;
+            n_polls[i] += kit.nodes[i].cluster->node->timers_ran_ms == kit.nodes[i].cluster->now_ms;
     }
     for (uint32_t i = 0; i < N; i++) cr_expect(n_polls[i] >= 9 && n_polls[i] <= 15, "%u polls", n_polls[i]);
 }
@@ -61,7 +61,7 @@ Test(cadence, an_idle_node_polls_its_groups_once_per_heartbeat)
 Test(cadence, gossip_that_changes_without_notice_is_sent_at_the_next_beat)
 {
     run_to_repetition();
-    outsider->cluster->reconciler->drained = 1;
+    outsider->cluster->membership->reconciler->drained = 1;
     kit_run(&kit, 3 * HEARTBEAT_MS / 2);
     for (uint32_t i = 0; i < N; i++)
         if (&kit.nodes[i] != outsider) cr_expect(outsider_as_seen_by(i)->stopping);

@@ -1,6 +1,7 @@
 /* This file tests peer management: handshakes, the shared secret, gossip and the choice of peers to connect to. */
 #include <stdio.h>
 
+#include "plugins/internal/cluster/node/node_layer.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/internal/cluster/cluster_kit.h"
 
@@ -56,7 +57,7 @@ Test(peer, of_two_connections_both_sides_keep_the_same)
                 if (met[i][by] == CLUSTER_HELLO_ACCEPTED) cluster_link_up(kit.nodes[i].cluster, peers[i], ms_of(&kit));
             }
         for (uint32_t i = 0; i < 2; i++) {
-            const struct peer *peer = &kit.nodes[i].cluster->peers[peers[i]];
+            const struct peer *peer = &kit.nodes[i].cluster->transport->peers[peers[i]];
 
             cr_assert_eq(met[i][small], CLUSTER_HELLO_ACCEPTED, "order %d, node %u", order, i);
             cr_assert_eq(peer->outbound, small == i, "order %d, node %u", order, i);
@@ -124,7 +125,7 @@ Test(peer, the_newest_version_that_both_speak)
     memcpy(at + bytes, "news", 4); /* behind what we know */
     cr_assert_eq(cluster_accept_hello(kit.nodes[0].cluster, slice_of(at, bytes + 4), true, 1, &peer, &error),
                  CLUSTER_HELLO_ACCEPTED, "%s", error.text);
-    cr_assert_eq(kit.nodes[0].cluster->peers[peer].version, at[4] - 1);
+    cr_assert_eq(kit.nodes[0].cluster->transport->peers[peer].version, at[4] - 1);
     at[6] = at[4]; /* of the release after that */
     cr_assert_eq(cluster_accept_hello(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error),
                  CLUSTER_HELLO_REFUSED);
@@ -175,7 +176,7 @@ static bool all_linked(struct kit *kit)
         const struct cluster *c = kit->nodes[i].cluster;
         uint32_t n = 0;
 
-        for (uint32_t k = 0; k < c->n_peers; k++) n += peer_is_linked(&c->peers[k]);
+        for (uint32_t k = 0; k < c->transport->n_peers; k++) n += peer_is_linked(&c->transport->peers[k]);
         if (n + 1 < kit->n) return false;
     }
     return true;
@@ -242,14 +243,14 @@ Test(peer, a_proof_is_good_once)
 
     cr_assert_eq(cluster_frame(c, peer, LINK_GOSSIP, 0, slice_of(at, 40), 1000, &error), LOOM_E_INVALID);
     for (uint8_t kind = LINK_HELLO; kind < LINK_KINDS; kind++)
-        cr_assert_eq(peer_admits(&c->peers[peer], kind), kind == LINK_BOOTSTRAP, "kind %u", kind);
-    cr_assert_not(peer_is_linked(&c->peers[peer]));
-    cr_assert_eq(hello_receive_proof(c, &c->peers[peer], proof, 1000, &error), 0, "%s", error.text);
-    cr_assert(peer_is_linked(&c->peers[peer]));
+        cr_assert_eq(peer_admits(&c->transport->peers[peer], kind), kind == LINK_BOOTSTRAP, "kind %u", kind);
+    cr_assert_not(peer_is_linked(&c->transport->peers[peer]));
+    cr_assert_eq(hello_receive_proof(c, &c->transport->peers[peer], proof, 1000, &error), 0, "%s", error.text);
+    cr_assert(peer_is_linked(&c->transport->peers[peer]));
     cluster_link_down(c, peer, 2000);
     cluster_link_up(c, peer, 2000);
-    cr_assert_eq(hello_receive_proof(c, &c->peers[peer], proof, 2000, &error), LOOM_E_INVALID);
-    cr_assert_not(peer_is_linked(&c->peers[peer]));
+    cr_assert_eq(hello_receive_proof(c, &c->transport->peers[peer], proof, 2000, &error), LOOM_E_INVALID);
+    cr_assert_not(peer_is_linked(&c->transport->peers[peer]));
     cluster_link_down(c, peer, 2000);
     in = link_in_new();
     link_in_free(in);
@@ -320,9 +321,9 @@ Test(peer, gossip_that_cannot_be_closes_the_link)
     kit_until(&kit, all_linked, 1000);
     c = kit.nodes[0].cluster;
     for (size_t n = 0; n < 28; n++)
-        cr_assert_eq(gossip_receive(c, &c->peers[0], slice_of(bytes, n), 1000, &error), LOOM_E_INVALID);
+        cr_assert_eq(gossip_receive(c, &c->transport->peers[0], slice_of(bytes, n), 1000, &error), LOOM_E_INVALID);
     bytes[26] = 3; /* three groups, and then nothing */
-    cr_assert_eq(gossip_receive(c, &c->peers[0], slice_of(bytes, 28), 1000, &error), LOOM_E_INVALID);
+    cr_assert_eq(gossip_receive(c, &c->transport->peers[0], slice_of(bytes, 28), 1000, &error), LOOM_E_INVALID);
     kit_close(&kit);
 }
 
