@@ -5,12 +5,17 @@ This test checks that the replication code of the plugins wal and cluster calls 
 
 It reads the symbol tables of the compiled objects. A dependency is a pair of files in which the first uses a function
 or variable that the second defines. It points upward if the second file comes later in LAYERS. UPWARD lists the known
-upward dependencies and may only shrink: a new one fails the test, and so does a listed one that no longer exists. The
-test prints each finding, then "N passed, N failed", counted in dependencies.
+upward dependencies inside a directory and may only shrink: a new one fails the test, and so does a listed one that no
+longer exists.
+
+Between the directories of the cluster plugin, there is no exception: no file may include a header of a higher layer in
+CLUSTER_LAYERS, or use one of its symbols. The test prints each finding, then "N passed, N failed", counted in
+dependencies.
 """
 import collections
 import json
 import pathlib
+import re
 import shlex
 import subprocess
 import sys
@@ -42,59 +47,80 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("cluster/node", "history replicated cluster"),
 ]
 ORDER = [PLUGINS / directory / f"{name}.c" for directory, names in LAYERS for name in names.split()]
+# These are the directories of the cluster plugin, from the lowest layer up. "." is the plugin's own directory.
+CLUSTER_LAYERS = ["raft", "placement", "base", "transport", "group", "check", "snapshot", "forwarding", "membership",
+                  "node", "cache", "bus", ". commands settings"]
+CLUSTER = PLUGINS / "cluster"
 UPWARD = {  # This maps each caller to its callees.
     "members_codec": "members",
     "group": "write_batch",
-    "member_post": "install_send",
     "reads": "follower",
-    "follower": "member_advance check",
-    "split": "member member_advance check",
-    "member_apply": "check",
-    "member_advance": "check",
-    "member": "check",
-    "check_report": "install_send",
+    "follower": "member_advance",
+    "split": "member member_advance",
 }
 
 
 def objects_of(build):
-    """Returns {source file: object file} for the files and the subdirectories in LAYERS."""
+    """Returns {source file: object file} for the files and the subdirectories in LAYERS, and for the cluster."""
     objects, subdirectories = {}, {PLUGINS / directory for directory, _ in LAYERS if "/" in directory}
     for entry in json.loads((build / "compile_commands.json").read_text()):
         source, words = pathlib.Path(entry["file"]).resolve(), shlex.split(entry["command"])
-        if source in ORDER or source.parent in subdirectories:
+        if source in ORDER or source.parent in subdirectories or source.is_relative_to(CLUSTER):
             objects[source] = pathlib.Path(entry["directory"], words[words.index("-o") + 1])
     return objects
 
 
 def arrows_of(objects):
-    """Returns {(caller, callee): symbols}. Files are identified by their stems."""
+    """Returns {(caller, callee): symbols} for the given source files."""
     home, uses, arrows = {}, [], collections.defaultdict(list)
-    stems = {str(path): source.stem for source, path in objects.items()}
-    for line in subprocess.check_output(["nm", "-gPA", *stems], text=True).splitlines():
+    sources = {str(path): source for source, path in objects.items()}
+    for line in subprocess.check_output(["nm", "-gPA", *sources], text=True).splitlines():
         path, rest = line.rsplit(": ", 1)
         symbol, kind = rest.split()[:2]
         if kind == "U":
-            uses.append((stems[path], symbol))
+            uses.append((sources[path], symbol))
         else:
-            home[symbol] = stems[path]
+            home[symbol] = sources[path]
     for caller, symbol in uses:
         if symbol in home:
             arrows[caller, home[symbol]].append(symbol)
     return arrows
 
 
+def file_findings(objects, arrows):
+    """Yields the violations of LAYERS and UPWARD."""
+    directories = {PLUGINS / directory for directory, _ in LAYERS}
+    for path in sorted(set(ORDER) ^ {source for source in objects if source.parent in directories}):
+        yield f"{path}: LAYERS and the build must both have it"
+    height = {path: i for i, path in enumerate(ORDER)}
+    upward = {(a.stem, b.stem): symbols for (a, b), symbols in arrows.items()
+              if a in height and b in height and height[b] > height[a]}
+    listed = {(a, b) for a, callees in UPWARD.items() for b in callees.split()}
+    yield from (f"{a}.c calls up to {b}.c: {', '.join(upward[a, b])}" for a, b in sorted(upward.keys() - listed))
+    yield from (f"{a}.c no longer calls up to {b}.c: take it out of UPWARD" for a, b in sorted(listed - upward.keys()))
+    print(f"{len(upward)} of {len(arrows)} arrows run up")
+
+
+def cluster_findings(arrows):
+    """Yields the violations of CLUSTER_LAYERS."""
+    height = {CLUSTER / directory: i for i, layer in enumerate(CLUSTER_LAYERS) for directory in layer.split()}
+    uses = {(a, b): ", ".join(symbols) for (a, b), symbols in arrows.items()}
+    for path in sorted(CLUSTER.rglob("*.[ch]")):
+        if path.parent not in height:
+            yield f"{path}: its directory is not in CLUSTER_LAYERS"
+        for name in re.findall(r'^#\s*include ["<]([^">]+)', path.read_text(), re.M):
+            uses |= {(path, (directory / name).resolve()): "#include" for directory in (PLUGINS.parents[1], path.parent)
+                     if (directory / name).is_file()}
+    for (a, b), how in sorted(uses.items()):
+        if a.parent in height and b.parent in height and height[b.parent] > height[a.parent]:
+            yield (f"{a.relative_to(PLUGINS)} uses {b.relative_to(PLUGINS)} of a higher layer: {how}. Move the "
+                   "declaration down, or call it through a table such as struct member_hooks")
+
+
 def main(build):
     objects = objects_of(build)
-    failed = [f"{path}: LAYERS and the build must both have it" for path in sorted(set(ORDER) ^ set(objects))]
-    arrows = {}
-    if not failed:
-        height = {path.stem: i for i, path in enumerate(ORDER)}
-        arrows = arrows_of(objects)
-        upward = {(a, b) for a, b in arrows if height[b] > height[a]}
-        listed = {(a, b) for a, callees in UPWARD.items() for b in callees.split()}
-        failed += [f"{a}.c calls up to {b}.c: {', '.join(arrows[a, b])}" for a, b in sorted(upward - listed)]
-        failed += [f"{a}.c no longer calls up to {b}.c: take it out of UPWARD" for a, b in sorted(listed - upward)]
-        print(f"{len(upward)} of {len(arrows)} arrows run up")
+    arrows = arrows_of(objects)
+    failed = [*file_findings(objects, arrows), *cluster_findings(arrows)]
     print(*failed, f"{max(len(arrows) - len(failed), 0)} passed, {len(failed)} failed", sep="\n")
     return bool(failed)
 

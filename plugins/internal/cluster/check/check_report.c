@@ -8,7 +8,6 @@
  *
  * A node ignores a report with an unknown version. */
 #include "plugins/internal/cluster/check/check_private.h"
-#include "plugins/internal/cluster/snapshot/install.h"
 
 #define CHECK_REPORT_VERSION 1
 #define GROUP_HEAD_BYTES 40u
@@ -137,7 +136,7 @@ static void offer_snapshot(struct check *check, uint64_t id, uint64_t index)
 
     if (index > check->group->applied || member_installing(check->group->member)) return;
     wanted.install.last_index = index;
-    install_request_send(check->all->c, check->group, &wanted);
+    hooks_of(check->group)->send_snapshot(check->all->c, check->group, &wanted);
 }
 
 static void take_group_report(struct check *check, struct check_voter *from,

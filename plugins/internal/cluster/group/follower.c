@@ -3,7 +3,6 @@
 
 #include "core/base/random.h"
 #include "core/store/waiter.h"
-#include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/group/member.h"
 #include "plugins/internal/cluster/group/read_report.h"
 #include "plugins/internal/wal/write/share.h"
@@ -70,7 +69,7 @@ static bool follows_in(const struct group *group, uint64_t term)
 {
     const struct member *m = group->member;
 
-    if (check_is_quarantined(group)) return false;
+    if (hooks_of(group)->is_quarantined(group)) return false;
     return m->voters.belongs && !member_installing(m) && group->raft != NULL &&
            raft_term(group->raft) == term && raft_state(group->raft) == RAFT_FOLLOWER &&
            raft_leader(group->raft) != 0;
@@ -81,7 +80,7 @@ bool follower_is_fresh(const struct group *group, uint64_t now_ms)
     const struct member *m = group->member;
 
     return LOAD_RELAXED(m->voters.belongs) && !member_installing(m) &&
-           !check_is_quarantined(group) &&
+           !hooks_of(group)->is_quarantined(group) &&
            LOAD_ACQUIRE(m->staleness.fresh_ms) +
                    group->wal_node->cluster->settings.max_staleness_ms >=
                now_ms;

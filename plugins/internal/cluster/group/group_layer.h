@@ -28,7 +28,25 @@ struct record_state {
     void *arg;
 };
 
+/* The groups and the checks reach the higher layers only through this table, which node/ fills in.
+ * Each member is documented at its function. */
+struct member_hooks {
+    /* These are the functions of check/check.h with the prefix check_. */
+    bool (*is_quarantined)(const struct group *group);
+    bool (*awaits_snapshot)(const struct group *group);
+    bool (*drops_keys)(struct group *group);
+    void (*applied)(struct group *group, uint64_t index, uint32_t mismatches);
+    void (*replaced)(struct group *group);
+    void (*split)(struct group *parent, struct group *child, bool has_keys);
+    /* This is install_request_send() of snapshot/install.h. */
+    void (*send_snapshot)(struct cluster *c, struct group *group,
+                          const struct raft_message *message);
+};
+/* A snapshot with this term repairs a quarantined member, and bypasses both Raft engines. */
+#define INSTALL_TERM_REPAIR 0u
+
 struct group_layer {
+    const struct member_hooks *hooks;
     struct message_in in; /* The Raft message being parsed. Only the cluster thread uses it. */
     /* The membership table as applied from the membership group's Raft log. Protected by
      * cluster->lock. */

@@ -13,7 +13,6 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/base/random.h"
-#include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/group/split.h"
 #include "plugins/internal/wal/state/apply.h"
 
@@ -473,7 +472,7 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
     member_drop_held(group->member);
     rc = member_open(group, &nothing, error);
     if (rc == 0) {
-        check_replaced(group);
+        hooks_of(group)->replaced(group);
         member_advance(queue, group);
     }
     pthread_mutex_unlock(&group->lock);

@@ -159,6 +159,10 @@ struct member {
 };
 
 static inline struct cluster *cluster_of(const struct group *g) { return g->wal_node->cluster; }
+static inline const struct member_hooks *hooks_of(const struct group *g)
+{
+    return cluster_of(g)->groups->hooks;
+}
 /* member_leads() returns true if this node is the group's leader, is ready, and accepts proposals.
  * Any thread may call this function and member_installing(). */
 static inline bool member_leads(const struct group *g) { return LOAD_ACQUIRE(g->member->leads); }

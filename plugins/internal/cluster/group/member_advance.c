@@ -2,7 +2,6 @@
  * committed entries and publishes the state that other threads read. */
 
 #include "core/store/waiter.h"
-#include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/group/member.h"
 #include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/write/group.h"
@@ -118,7 +117,7 @@ static void member_publish(struct group *group)
 
     if (ready && m->ready_applied == 0) m->ready_applied = group->commit;
     leads = ready && !raft_transferring(group->raft) && !member_installing(m) &&
-            group->applied >= m->ready_applied && !check_is_quarantined(group) &&
+            group->applied >= m->ready_applied && !hooks_of(group)->is_quarantined(group) &&
             cluster_may_join_group(cluster_of(group), group->index);
     if (leads != m->leads) {
         METRIC_ADD(group->log.n_role_changes, 1);
@@ -169,7 +168,7 @@ void member_advance(struct submit_queue *queue, struct group *group)
     report_durable(group);
     member_send_held(group);
     /* A quarantined member's replies may be wrong, so its requests go to another member. */
-    if (check_is_quarantined(group)) member_recall(group);
+    if (hooks_of(group)->is_quarantined(group)) member_recall(group);
     if (queue != NULL) {
         follower_commit(group);
         member_pass_committed(queue, group);

@@ -13,7 +13,6 @@
 #include "core/base/mem.h"
 #include "core/base/stall.h"
 #include "core/store/observer.h"
-#include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/group/membership_table.h"
 #include "plugins/internal/cluster/group/split.h"
 #include "plugins/internal/wal/files/headroom.h"
@@ -34,7 +33,8 @@
 bool member_is_paused(const struct group *group)
 {
     return member_installing(group->member) || (group->member->jobs & JOB_CLEAR) ||
-           (check_awaits_snapshot(group) && group->applied >= group->member->split.needed_index);
+           (hooks_of(group)->awaits_snapshot(group) &&
+            group->applied >= group->member->split.needed_index);
 }
 
 static const struct cached_entry *next_committed(const struct group *group)
@@ -51,7 +51,7 @@ static void applied_through(struct group *group, uint64_t index, uint32_t mismat
 {
     ASSERT(group->applied <= index && index <= group->commit);
     for (uint64_t i = group->applied + 1; i <= index; i++) {
-        check_applied(group, i, i == index ? mismatches : 0);
+        hooks_of(group)->applied(group, i, i == index ? mismatches : 0);
         group->applied_term = entry_cache_at(&group->member->cache, i)->term;
         group_applied(group, i);
     }
@@ -228,7 +228,7 @@ static int apply_payload(struct submit_queue *queue, struct group *group, uint64
 
     /* The member drops its keys or stops before the kernel kills it, if waiting has not helped. */
     if (group->member->memory_wait.has_timed_out && !store_can_load(group->wal_node->store, 0))
-        return check_drops_keys(group) ? LOOM_E_BUSY : load_memory_error(0, 0, 0, error);
+        return hooks_of(group)->drops_keys(group) ? LOOM_E_BUSY : load_memory_error(0, 0, 0, error);
     int rc = apply_entries(group, group->applied + 1, end, is_own, &applied, error);
 
     if (rc != 0) return rc;

@@ -6,7 +6,7 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "plugins/internal/cluster/snapshot/install.h"
+#include "plugins/internal/cluster/group/member.h"
 #include "plugins/internal/wal/write/worker.h"
 
 /* These are the limits, for each group, on held messages. They matter when the term and vote cannot
@@ -247,12 +247,13 @@ void member_send(struct group *group, const struct raft_message *message)
     /* Without a link, the message is treated as lost in transit. */
     if (!peer_is_linked(peer)) return;
     if (message->kind == RAFT_INSTALL) {
-        install_request_send(cluster_of(group), group, message);
+        hooks_of(group)->send_snapshot(cluster_of(group), group, message);
     } else if (group->depth > 0 && raft_has_first_entry(message)) {
         /* A new member must not replay a split, because it may already hold the child. */
-        install_request_send(cluster_of(group), group,
-                             &(struct raft_message){RAFT_INSTALL, message->peer, message->term,
-                                                    .install = {.last_index = 1}});
+        hooks_of(group)->send_snapshot(cluster_of(group), group,
+                                       &(struct raft_message){RAFT_INSTALL, message->peer,
+                                                              message->term,
+                                                              .install = {.last_index = 1}});
     } else if (message->kind == RAFT_APPEND) {
         post_append(group, peer, message);
     } else {

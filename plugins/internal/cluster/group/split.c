@@ -5,7 +5,6 @@
 
 #include "core/base/log.h"
 #include "core/base/stall.h"
-#include "plugins/internal/cluster/check/check.h"
 
 /* The members apply a split at slightly different times, and ignore the child's messages until
  * then. The first candidate therefore repeats its pre-vote at this interval. */
@@ -72,7 +71,7 @@ void split_hold(struct group *group, struct group *child, const struct split_poi
     if (point != NULL) group->splits[depth] = *point;
     group_hold(child, depth + 1);
     group_hold(group, depth + 1);
-    check_split(group, child, point != NULL);
+    hooks_of(group)->split(group, child, point != NULL);
     __atomic_store_n(&cluster_of(group)->groups->split_is_unsaved, true, __ATOMIC_RELEASE);
 }
 

@@ -26,8 +26,17 @@
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
+static const struct member_hooks member_hooks = {.is_quarantined = check_is_quarantined,
+                                                 .awaits_snapshot = check_awaits_snapshot,
+                                                 .drops_keys = check_drops_keys,
+                                                 .applied = check_applied,
+                                                 .replaced = check_replaced,
+                                                 .split = check_split,
+                                                 .send_snapshot = install_request_send};
+
 struct cluster *cluster_connect_layers(struct cluster_layers *all)
 {
+    all->groups.hooks = &member_hooks;
     all->cluster = (struct cluster){.transport = &all->transport,
                                     .groups = &all->groups,
                                     .snapshots = &all->snapshots,

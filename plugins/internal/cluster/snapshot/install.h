@@ -14,7 +14,6 @@ void installs_close(struct cluster *c);
  *
  * A quarantined peer can also request a snapshot, from any member. The term is then
  * INSTALL_TERM_REPAIR, and the Raft engines of both nodes are bypassed. */
-#define INSTALL_TERM_REPAIR 0u
 void install_request_send(struct cluster *c, struct group *group,
                           const struct raft_message *message);
 int install_receive_message(struct cluster *c, struct peer *peer, struct loom_slice payload,
