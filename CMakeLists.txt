@@ -121,8 +121,9 @@ endif()
 foreach(name advisor_replay checkpoint)
     if(EXISTS ${PROJECT_SOURCE_DIR}/tests/bench/${name}.c)
         add_executable(${name} EXCLUDE_FROM_ALL tests/bench/${name}.c)
-        set(libraries loom_advisor,loom_wal,loom_acl,loom_internal_common,loom_manifest,loom_core)
-        target_link_libraries(${name} PRIVATE $<LINK_GROUP:RESCAN,${libraries}>)
+        set(libraries loom_advisor,loom_wal,loom_acl,loom_disk,loom_internal_common)
+        target_link_libraries(${name} PRIVATE
+            $<LINK_GROUP:RESCAN,${libraries},loom_manifest,loom_core>)
     endif()
 endforeach()
 

@@ -12,7 +12,8 @@ set_target_properties(loom_ctl PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LT
 
 # In a unity build, one function brings in its whole directory and the dependencies of that
 # directory. LTO removes the unused code again.
-set(shared loom_advisor loom_acl loom_wal loom_internal_common loom_common loom_manifest)
+set(shared loom_advisor loom_acl loom_wal loom_disk loom_internal_common loom_common
+    loom_manifest)
 loom_program(loomctl loomctl/main.c LIBS loom_ctl loom_audit loom_tls ${shared})
 
 file(GLOB sources CONFIGURE_DEPENDS check/*.c)

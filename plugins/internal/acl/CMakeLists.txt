@@ -1,2 +1,2 @@
 loom_internal_plugin(ORDER 118 ABOUT "Users, passwords and permissions (ACL)."
-    REQUIRED LIBS PkgConfig::CRYPTO)
+    REQUIRED NEEDS disk LIBS PkgConfig::CRYPTO)

@@ -16,8 +16,8 @@
 #include "core/protocol/reply_reader.h"
 #include "core/server/conn_requests.h"
 #include "plugins/internal/acl/acl.h"
-#include "plugins/internal/acl/disk_bounded.h"
 #include "plugins/internal/common/metadata.h"
+#include "plugins/internal/disk/disk_bounded.h"
 
 #define MARK_FILE "users"
 #define MARK_HEAD "The write-ahead log in this directory contains ACL users.\n"

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "core/base/mem.h"
-#include "plugins/internal/acl/disk_bounded.h"
+#include "plugins/internal/disk/disk_bounded.h"
 
 /* users_lower_bound() returns the index at which the name is stored or would be inserted. */
 static uint32_t users_lower_bound(const struct users *users, struct loom_slice name)

@@ -12,8 +12,8 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "plugins/internal/acl/disk_bounded.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/disk/disk_bounded.h"
 
 /* The maximum number of bytes that one key adds, including a new section header. */
 #define LINE_MAX_BYTES (OPTION_TEXT_MAX + 256)

@@ -8,12 +8,12 @@
 #include "core/base/log.h"
 #include "core/server/audit.h"
 #include "core/server/process.h"
-#include "plugins/internal/acl/disk_bounded.h"
 #include "plugins/internal/cluster/cache/cache.h"
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/membership/cluster_file.h"
 #include "plugins/internal/cluster/options.h"
 #include "plugins/internal/cluster/settings/settings.h"
+#include "plugins/internal/disk/disk_bounded.h"
 #include "plugins/internal/tls/api.h"
 #include "plugins/internal/wal/options.h"
 

@@ -1,3 +1,3 @@
 loom_internal_plugin(ORDER 140 ABOUT "Persistence: the write-ahead log, snapshots and backups."
-    HOT NEEDS acl
+    HOT NEEDS disk acl
     SETTINGS server.persistence_enabled=false persistence snapshot cluster.groups)

@@ -8,7 +8,7 @@
 
 #include "core/base/log.h"
 #include "core/server/timekeeping.h"
-#include "plugins/internal/acl/disk_bounded.h"
+#include "plugins/internal/disk/disk_bounded.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
 #define CLOCK_FILE "clock"

@@ -5,7 +5,7 @@
 
 #include "core/base/log.h"
 #include "core/store/restore.h"
-#include "plugins/internal/acl/disk_bounded.h"
+#include "plugins/internal/disk/disk_bounded.h"
 #include "plugins/internal/wal/state/sequencer.h"
 #include "plugins/internal/wal/wal_plugin.h"
 

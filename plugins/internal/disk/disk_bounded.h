@@ -6,14 +6,11 @@
  * Operations run one at a time. While an operation is still running that its caller has stopped
  * waiting for, the functions return -EBUSY at once and do nothing.
  *
- * That state must exist once in a process, so the code is not in common/. It is in this plugin
- * because every plugin that writes such files needs this one.
- *
  * Errors: a negative errno.
  * Thread: any.
  * Cost: the creation of one thread. */
-#ifndef PLUGINS_INTERNAL_ACL_DISK_BOUNDED_H
-#define PLUGINS_INTERNAL_ACL_DISK_BOUNDED_H
+#ifndef PLUGINS_INTERNAL_DISK_DISK_BOUNDED_H
+#define PLUGINS_INTERNAL_DISK_DISK_BOUNDED_H
 
 #include "plugins/internal/common/disk.h"
 

@@ -1,5 +1,5 @@
 /* This file runs operations on small files on a helper thread (see disk_bounded.h). */
-#include "plugins/internal/acl/disk_bounded.h"
+#include "plugins/internal/disk/disk_bounded.h"
 
 #include <errno.h>
 #include <limits.h>
