@@ -153,6 +153,7 @@ static void translate_process(const struct redis_config *config)
 {
     bool is_supervised = strcmp(config->supervised, "no") != 0 && getenv("NOTIFY_SOCKET") != NULL;
 
+    settings_put("acl.storage", "config", "user");
     settings_put("launcher.save", config->save, "save");
     settings_put("launcher.appendonly", config->appendonly, "appendonly");
     if (strcmp(config->daemonize, "no") == 0 || is_supervised) return;

@@ -400,7 +400,7 @@ static void warn_if_file_ignored(struct user_table *table)
     pthread_mutex_unlock(&table->edit_lock);
 }
 
-/* Under the launcher, the WAL has users only if it comes from another node, as in a backup. */
+/* With acl.storage = config, the WAL can still have users, for example from a backup. */
 static void warn_if_wal_ignored(struct acl *acl)
 {
     struct partition *first = store_partition(acl->server->store, 0);
@@ -410,8 +410,8 @@ static void warn_if_wal_ignored(struct acl *acl)
 
     pthread_mutex_unlock(&first->lock);
     if (has_users)
-        LOG_WARN("acl", "ACL users in the WAL ignored: the launcher takes users only from the "
-                        "directives requirepass, user and aclfile. Define them there");
+        LOG_WARN("acl", "ACL users in the WAL ignored: with acl.storage = config, as under the "
+                        "launcher, users come only from the configuration. Define them there");
 }
 
 /* install_marked_users() activates the users in the contents of the marker file, unless the store
@@ -459,7 +459,7 @@ int acl_state_load(struct acl *acl, struct error *error)
     struct acl_state *state = &acl->state;
     const struct cluster *cluster = acl->server->cluster;
 
-    if (acl->user_table.has_launcher) warn_if_wal_ignored(acl);
+    if (acl->user_table.is_stored_in_config) warn_if_wal_ignored(acl);
     if (state->data_dir == NULL) return 0;
     if (!acl_state_read_local(acl))
         return error_set(error, LOOM_E_CORRUPT, "cannot load the ACL users stored in the WAL");

@@ -14,8 +14,11 @@ struct acl *acl_of(const struct server *server) { return module_state(server, &a
 
 /* ---- settings -------------------------------------------------------------------------------- */
 
+enum user_storage { USERS_WITH_DATA, USERS_IN_CONFIG };
+
 struct acl_config {
     const char *file, *second_password;
+    uint32_t storage; /* An enum user_storage. */
     /* These settings can be changed at run time. */
     uint32_t pubsub_default, log_max, login_delay_ms;
 };
@@ -58,7 +61,21 @@ static int acl_reloaded(struct server *server, const struct ini *sources, struct
     return rc;
 }
 
+/* The members of a cluster learn of each other's changes only through the data. */
+static int check_acl_config(const struct config *config, struct error *error)
+{
+    const struct config_key *is_member = config_find(config, "cluster.enabled");
+
+    if (acl_config(config)->storage == USERS_WITH_DATA || is_member == NULL ||
+        !is_member->value.as.boolean)
+        return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "acl.storage = config needs a standalone node, because a cluster replicates "
+                     "its users with the data. Remove the setting");
+}
+
 static const char *const pubsub_choices[] = {"resetchannels", "allchannels", NULL};
+static const char *const storage_choices[] = {"data", "config", NULL};
 
 #define CONFIG_VALUES struct acl_config
 /* clang-format off */
@@ -73,6 +90,12 @@ static const struct config_def acl_settings[] = {
         "that exist only on this node can instead be defined in a [users] section, as name = "
         "rules.",
         .redis = "aclfile"),
+    CONFIG_DEF("acl", "storage", CHOICE, storage, "data", 0, 0,
+        "Where the users that commands change are stored. With data, they are persisted and "
+        "backed up with the keys. With config, as in Redis, each start takes the users from the "
+        "configuration, and only ACL SAVE keeps a change. Without acl.file, commands can then "
+        "change the users of [users], and SIGHUP does not reload them. A cluster needs data.",
+        .option.choices = storage_choices),
     CONFIG_DEF("acl", "pubsub_default", CHOICE, pubsub_default, "resetchannels", 0, 0,
         "The pub/sub channels that a new user may access: none (resetchannels) or all "
         "(allchannels).",
@@ -97,6 +120,7 @@ static int acl_prepare(struct server *server, struct error *error)
 
     acl->server = server;
     acl->user_table.path = acl_config(server->config)->file;
+    acl->user_table.is_stored_in_config = acl_config(server->config)->storage == USERS_IN_CONFIG;
     acl->state.lease_expiry_ns = ACL_NO_EXPIRY;
     random_entropy(&acl->throttle.seed, sizeof acl->throttle.seed);
     server->logins = &auth_ops;
@@ -216,7 +240,7 @@ const struct module acl_module = {
     .options =
         &(const struct config_table){acl_settings, .values_bytes = sizeof(struct acl_config),
                                      .open_section = "users", .check_entry = user_table_check_entry,
-                                     .reloaded = acl_reloaded},
+                                     .check = check_acl_config, .reloaded = acl_reloaded},
     .commands = (const struct command *const[]){command_defs_acl, command_defs_loom_users, NULL},
     .statistics =
         (const struct statistics_source[]){

@@ -96,9 +96,9 @@ static int make_save(struct acl_update *update, const struct user_table *table,
                      const struct users *users)
 {
     struct users saved = {0};
-    /* As in Redis, the file preserves a password from CONFIG SET, because the launcher has no
-     * CONFIG REWRITE. The configured password is left out, so that it can still be replaced. */
-    bool saves_builtin = table->has_launcher && LOAD_RELAXED(table->has_client_password);
+    /* As in Redis, the file preserves a password from CONFIG SET, because CONFIG REWRITE may be
+     * unavailable. The configured password is left out, so that it can still be replaced. */
+    bool saves_builtin = table->is_stored_in_config && LOAD_RELAXED(table->has_client_password);
     int rc = saves_builtin ? users_put(&saved, table->builtin) : 0;
 
     if (rc == 0) rc = users_put_all(&saved, users);

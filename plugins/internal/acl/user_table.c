@@ -374,7 +374,7 @@ static int user_table_set_local(struct user_table *table, const struct ini *sour
  * file. If both exist, which Redis refuses, [users] stays local. */
 static bool shares_configured_users(const struct user_table *table)
 {
-    return table->has_launcher && *table->path == '\0';
+    return table->is_stored_in_config && *table->path == '\0';
 }
 
 int user_table_reload(struct user_table *table, const struct ini *sources, struct error *error)
@@ -382,7 +382,7 @@ int user_table_reload(struct user_table *table, const struct ini *sources, struc
     if (table->has_new_password && activate_password(table, error) != 0)
         return error_wrap(error, "cannot activate the new password");
     table->has_new_password = false;
-    if (shares_configured_users(table)) return 0; /* The launcher's [users] cannot change. */
+    if (shares_configured_users(table)) return 0; /* It would undo the changes by commands. */
     int rc = user_table_set_local(table, sources, error);
 
     return rc != 0 ? error_wrap(error, "cannot reload [users]") : 0;
@@ -395,7 +395,6 @@ int user_table_open(struct user_table *table, struct server *server, struct erro
     const struct config *config = server->config;
 
     table->server = server;
-    table->has_launcher = ini_find(config_sources(config), "launcher", "save") != NULL;
     table->is_exposed = config_is_remote(config->server.bind) && !config->server.allow_open;
     int rc = with_password(table, NULL, &table->builtin, error);
 

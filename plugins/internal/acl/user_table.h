@@ -34,7 +34,7 @@ struct user_table {
     const char *path;  /* Path of the ACL file, or "" if none is configured. */
     bool is_exposed;   /* True if other machines can connect and server.allow_open is not set. */
     bool all_channels; /* Atomic. True if acl.pubsub_default is allchannels. */
-    bool has_launcher; /* True if the launcher has started the node in place of Redis. */
+    bool is_stored_in_config; /* True if acl.storage is config. */
     /* Held for a whole read-modify-write of the users below. It is taken before `lock`. */
     pthread_mutex_t edit_lock;
     /* Held while users are replaced, and while they are read without edit_lock. */
@@ -59,11 +59,10 @@ struct user_table {
 int user_table_open(struct user_table *table, struct server *server, struct error *error);
 void user_table_close(struct user_table *table);
 
-/* user_table_is_logged() returns true if changed users are stored in the log. Under the launcher
- * they are not, because Redis takes its users from its configuration at every start. */
+/* user_table_is_logged() returns true if changed users are stored in the log. */
 static inline bool user_table_is_logged(const struct user_table *table)
 {
-    return table->server->request_ops != NULL && !table->has_launcher;
+    return table->server->request_ops != NULL && !table->is_stored_in_config;
 }
 
 /* user_table_find() returns a new reference to the user, or NULL if the user does not exist. If

@@ -4,9 +4,11 @@ import signal
 import socket
 import subprocess
 
+import pytest
 import redis
 
 from kit import where
+from kit.cluster import Cluster
 from kit.durable import Durable
 from kit.login import NO_KEY, WRONG, info, login
 from kit.until import until
@@ -227,3 +229,14 @@ def test_redis_py_and_loomctl(scene):
         done = subprocess.run([where.build() / "loomctl", "-p", str(node.port), "--user", "ops", "status"],
                               env={"LOOMCTL_PASSWORD": password}, capture_output=True, timeout=30, check=False)
         assert (done.returncode == 0) == works, done
+
+
+@pytest.mark.needs_wal
+def test_users_can_be_stored_in_the_configuration_only(scene):
+    durable = Durable(scene, acl__storage="config", acl__file=scene.file("users.acl", ""))
+    with durable.start().wire() as wire:
+        for words in ("SETUSER", "saved"), ("SAVE",), ("SETUSER", "unsaved"):
+            assert wire.ask("ACL", *words) == "OK"
+    assert durable.restart().wire().ask("ACL", "USERS") == [b"default", b"saved"]
+    member = Cluster(scene, acl__storage="config").start(0)
+    assert member.ended() == 2 and "acl.storage = config needs a standalone node" in member.log()
