@@ -1,6 +1,6 @@
 # The target e2e builds everything that the end-to-end tests need. It exists in every preset, and needs no Criterion.
 add_custom_target(e2e)
-add_dependencies(e2e server loomctl loomcache-check loomcache-launcher lincheck ringplace preload)
+add_dependencies(e2e server loomctl loomcache-check loomcache-launcher lincheck ringplace damage_state_file preload)
 
 file(GLOB lin CONFIGURE_DEPENDS kit/lin*.c)
 add_library(loom_lin STATIC ${lin})
@@ -8,8 +8,12 @@ target_link_libraries(loom_lin PUBLIC loom_core)
 add_executable(lincheck tools/lincheck.c)
 target_link_libraries(lincheck PRIVATE loom_lin)
 add_executable(ringplace tools/ringplace.c)
-target_link_libraries(ringplace PRIVATE $<LINK_GROUP:RESCAN,loom_cluster,loom_wal,loom_acl,loom_manifest,loom_core>)
-set_target_properties(lincheck ringplace PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
+target_link_libraries(ringplace PRIVATE
+    $<LINK_GROUP:RESCAN,loom_cluster,loom_wal,loom_acl,loom_disk,loom_manifest,loom_core>)
+add_executable(damage_state_file tools/damage_state_file.c)
+target_link_libraries(damage_state_file PRIVATE loom_internal_common loom_core)
+set_target_properties(lincheck ringplace damage_state_file PROPERTIES
+    INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
 
 # This library is loaded before the runtime of a sanitizer, so it replaces the inherited options.
 add_library(preload MODULE e2e/native/preload.c)

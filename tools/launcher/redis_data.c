@@ -20,11 +20,10 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
+#include "plugins/internal/common/state_file.h"
 #include "tools/launcher/redis.h"
 
 #define PART_DIR REDIS_DATA_DIR ".part"
-#define RECORD_FILE "imported"
-#define RECORD_HEADER "loomcache-import 1\n"
 
 /* ---- finding the files ----------------------------------------------------------------------- */
 
@@ -117,25 +116,21 @@ static const char *make_record(const struct redis_config *config, const char *so
     struct text record = {0};
     char *names = list_files(config);
 
-    text_add(&record, RECORD_HEADER "source %s\n", source);
+    text_add(&record, "source %s\n", source);
     while (*names != '\0') text_add(&record, "%s", describe_file(strsep(&names, "\n")));
     return launcher_string(&record);
 }
 
+/* read_record() returns the body of the state file `imported`, or "" if there is none. */
 static const char *read_record(const struct redis_config *config)
 {
-    const char *path = redis_path(config, REDIS_DATA_DIR "/" RECORD_FILE);
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    struct text record;
+    struct error error;
 
-    if (fd < 0 && errno == ENOENT) return "";
-    if (fd < 0) launcher_fail("cannot open %s: %s", path, strerror(errno));
-    const char *record = launcher_read(fd, path);
-
-    if (strncmp(record, RECORD_HEADER, strlen(RECORD_HEADER)) != 0)
-        launcher_fail("unsupported version: %s is damaged, or was written by a later LoomCache. To "
-                      "keep the present data, move that file and the files of Redis elsewhere",
-                      path);
-    return record;
+    if (state_file_read(disk_real(), redis_path(config, REDIS_DATA_DIR), STATE_FILE_IMPORTED,
+                        &record, &error) < 0)
+        launcher_fail("%s", error.text);
+    return launcher_string(&record);
 }
 
 static void fail_diverged(const struct redis_config *config, const char *name, const char *why)
@@ -148,15 +143,10 @@ static void fail_diverged(const struct redis_config *config, const char *name, c
 
 /* Redis servers can share a dir if their files have different names, as the instances of Debian's
  * redis-server@.service do. They must not share the data directory. */
-static void check_same_server(const struct redis_config *config, const char *names)
+static void check_same_server(const struct redis_config *config, const char *names,
+                              struct loom_slice record)
 {
-    int fd = open(REDIS_DATA_DIR "/" RECORD_FILE, O_RDONLY | O_CLOEXEC);
-
-    if (fd < 0) return;
-    const char *text = launcher_read(fd, RECORD_FILE);
-    struct loom_slice record = slice_of_text(text);
-
-    if (!slice_take(&record, RECORD_HEADER "source ")) return;
+    if (!slice_take(&record, "source ")) return;
     struct loom_slice line = slice_cut(&record, '\n');
     const char *imported = launcher_format("%.*s", (int)line.len, line.data);
 
@@ -172,11 +162,9 @@ static void check_same_server(const struct redis_config *config, const char *nam
 static void verify_files(const struct redis_config *config, const char *source)
 {
     char *names = list_files(config);
-
-    check_same_server(config, names);
-    if (*names == '\0') return;
     const char *record = read_record(config);
 
+    check_same_server(config, names, slice_of_text(record));
     while (*names != '\0') {
         const char *name = strsep(&names, "\n");
 
@@ -186,7 +174,7 @@ static void verify_files(const struct redis_config *config, const char *source)
     }
     /* An AOF is usually newer than the RDB file that was imported in its place. */
     if (source != NULL && strcmp(config->appendonly, "yes") == 0 &&
-        strstr(record, launcher_format("\nsource %s\n", source)) == NULL)
+        !slice_begins(slice_of_text(record), launcher_format("source %s\n", source)))
         fail_diverged(config, source, "is not the file that was imported");
 }
 
@@ -245,11 +233,9 @@ static int sync_entry(const char *path, const struct stat *about, int type, stru
 
 static void publish_import(const struct redis_config *config, const char *record)
 {
-    int fd = open(PART_DIR "/" RECORD_FILE, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-
-    errno = fd < 0 ? errno : ENOSPC; /* A short write does not set errno. */
-    if (fd < 0 || write(fd, record, strlen(record)) != (ssize_t)strlen(record) || close(fd) != 0 ||
-        nftw(PART_DIR, sync_entry, 8, FTW_DEPTH | FTW_PHYS) != 0 ||
+    errno =
+        -state_file_write(disk_real(), PART_DIR, STATE_FILE_IMPORTED, slice_of_text(record), NULL);
+    if (errno != 0 || nftw(PART_DIR, sync_entry, 8, FTW_DEPTH | FTW_PHYS) != 0 ||
         rename(PART_DIR, REDIS_DATA_DIR) != 0 || sync_entry(".", NULL, 0, NULL) != 0)
         launcher_fail("cannot store the imported data in %s: %s", config->dir, strerror(errno));
 }

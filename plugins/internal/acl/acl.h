@@ -110,7 +110,7 @@ struct acl_state {
     bool has_users_marker;
     /* The fingerprint of the ACL state that a member has stored in that file. */
     uint64_t marker_fingerprint;
-    /* True if a change of that file has timed out, and so may have happened later. */
+    /* True if that file is damaged, or if a change of it has timed out and may happen later. */
     bool is_marker_uncertain;
     /* True if the marker file `users-asked` exists, which records that this node once read from the
      * cluster that the log stored no users. */

@@ -19,10 +19,6 @@
 #include "plugins/internal/common/metadata.h"
 #include "plugins/internal/disk/disk_bounded.h"
 
-#define MARK_FILE "users"
-#define MARK_HEAD "The write-ahead log in this directory contains ACL users.\n"
-#define MARK_BYTES_MAX (METADATA_BYTES_MAX + 256u)
-#define ASKED_FILE "users-asked"
 #define READS_PER_LEASE 3u
 #define NS_PER_MS 1000000u
 
@@ -113,15 +109,14 @@ static void update_users_marker(struct acl *acl)
         (state->has_users_marker == has_users && state->marker_fingerprint == fingerprint &&
          !state->is_marker_uncertain))
         return;
-    text_add(&text, MARK_HEAD);
     if (fingerprint != 0) {
         text_add(&text, "%" PRIu64 " %" PRIu64 "\n", state->version, fingerprint);
         text_add_bytes(&text, state->text.at, state->text.used);
     }
+    const struct loom_slice body = has_users ? text_bytes(&text) : slice_of(NULL, 0);
     int rc = text.failed
                  ? -ENOMEM
-                 : disk_bounded_replace(state->data_dir, MARK_FILE, has_users ? text.at : NULL,
-                                        text.used, DISK_BOUNDED_WAIT_MS);
+                 : disk_bounded_save(state->data_dir, STATE_FILE_USERS, body, DISK_BOUNDED_WAIT_MS);
 
     text_free(&text);
     if (rc != 0 && rc != -ETIMEDOUT) return;
@@ -136,11 +131,9 @@ static void update_users_marker(struct acl *acl)
  * also lacks the `users` marker. */
 static void write_asked_marker(struct acl_state *state)
 {
-    static const char text[] = "This node has queried its cluster for ACL users.\n";
-
     if (state->data_dir == NULL || state->has_asked_marker || state->version != 0) return;
-    state->has_asked_marker = disk_bounded_replace(state->data_dir, ASKED_FILE, text,
-                                                   sizeof text - 1, DISK_BOUNDED_WAIT_MS) == 0;
+    state->has_asked_marker = disk_bounded_save(state->data_dir, STATE_FILE_USERS_ASKED,
+                                                slice_of("", 0), DISK_BOUNDED_WAIT_MS) == 0;
 }
 
 /* acl_state_install() makes the given version and serialized users active on this node. The caller
@@ -372,12 +365,12 @@ int acl_state_open(struct acl *acl, struct error *error)
     STORE_RELAXED(state->lease_expiry_ns, 0);
     if (acl_is_in_cache_cluster(acl->server)) return 0;
     state->data_dir = config_find(config, "persistence.dir")->text;
-    snprintf(path, sizeof path, "%s/" MARK_FILE, state->data_dir);
+    snprintf(path, sizeof path, "%s/%s", state->data_dir, state_file_name(STATE_FILE_USERS));
     state->has_users_marker = access(path, F_OK) == 0;
     if (!state->has_users_marker && errno != ENOENT)
         return error_set(error, LOOM_E_IO, "cannot access ACL marker file %.300s: %s", path,
                          strerror(errno));
-    snprintf(path, sizeof path, "%s/" ASKED_FILE, state->data_dir);
+    snprintf(path, sizeof path, "%s/%s", state->data_dir, state_file_name(STATE_FILE_USERS_ASKED));
     state->has_asked_marker = access(path, F_OK) == 0;
     STORE_RELAXED(state->is_provisional, !state->has_users_marker);
     return 0;
@@ -414,13 +407,12 @@ static void warn_if_wal_ignored(struct acl *acl)
                         "launcher, users come only from the configuration. Define them there");
 }
 
-/* install_marked_users() activates the users in the contents of the marker file, unless the store
- * has newer ones. It returns false if the contents are invalid. */
+/* install_marked_users() activates the users in the body of the marker file, unless the store has
+ * newer ones. It returns false if the body is invalid. */
 static bool install_marked_users(struct acl *acl, struct loom_slice text)
 {
     uint64_t version, fingerprint;
 
-    if (!slice_take(&text, MARK_HEAD)) return false;
     if (text.len == 0) return acl->state.version != 0; /* The node was standalone. */
     if (!bytes_to_u64(slice_cut(&text, ' '), &version) ||
         !bytes_to_u64(slice_cut(&text, '\n'), &fingerprint) ||
@@ -435,23 +427,21 @@ static bool install_marked_users(struct acl *acl, struct loom_slice text)
     return rc == 0;
 }
 
-/* load_last_known() returns true if it has restored the last users that this member knew. */
-static bool load_last_known(struct acl *acl)
+/* load_users_marker() verifies the marker file, and returns true if it is valid. On a member, it
+ * also restores the last users that the member knew. */
+static bool load_users_marker(struct acl *acl)
 {
-    char path[PATH_MAX], *all = mem_alloc(MEM_CONFIG, MARK_BYTES_MAX);
+    const char *dir = acl->state.data_dir;
+    struct text body;
+    struct error why;
+    int rc = state_file_read(disk_real(), dir, STATE_FILE_USERS, &body, &why);
 
-    snprintf(path, sizeof path, "%s/" MARK_FILE, acl->state.data_dir);
-    ssize_t bytes = all != NULL ? users_read_file(path, all, MARK_BYTES_MAX) : -ENOMEM;
-    bool is_loaded = bytes >= 0 && install_marked_users(acl, slice_of(all, (size_t)bytes));
-
-    mem_free(MEM_CONFIG, all);
-    if (!is_loaded)
-        LOG_WARN(
-            "acl",
-            "cannot read the last known ACL users: %s: %s. Until this node reaches a majority, "
-            "it accepts only the credentials of its own configuration",
-            path, bytes < 0 ? strerror((int)-bytes) : "the contents are invalid");
-    return is_loaded;
+    if (rc == 0 && acl->server->cluster != NULL && !install_marked_users(acl, text_bytes(&body)))
+        rc = state_file_corrupt(dir, STATE_FILE_USERS, "it has no usable users", &why);
+    text_free(&body);
+    if (rc != 0) LOG_ERROR("acl", "%s", why.text);
+    acl->state.is_marker_uncertain = rc != 0;
+    return rc == 0;
 }
 
 int acl_state_load(struct acl *acl, struct error *error)
@@ -463,10 +453,9 @@ int acl_state_load(struct acl *acl, struct error *error)
     if (state->data_dir == NULL) return 0;
     if (!acl_state_read_local(acl))
         return error_set(error, LOOM_E_CORRUPT, "cannot load the ACL users stored in the WAL");
-    if (cluster != NULL)
-        __atomic_store_n(&state->is_last_known,
-                         state->has_users_marker ? load_last_known(acl) : state->version != 0,
-                         __ATOMIC_RELEASE);
+    bool is_known = state->has_users_marker ? load_users_marker(acl) : state->version != 0;
+
+    if (cluster != NULL) __atomic_store_n(&state->is_last_known, is_known, __ATOMIC_RELEASE);
     warn_if_file_ignored(&acl->user_table);
     bool has_users = state->has_users_marker || state->version != 0;
 

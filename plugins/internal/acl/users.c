@@ -161,7 +161,8 @@ static int load_line(const struct users_file *file, struct loom_slice line, stru
     return rc;
 }
 
-ssize_t users_read_file(const char *path, char *to, size_t bytes)
+/* users_read_file() reads up to `bytes` bytes of a file. It returns their number, or -errno. */
+static ssize_t users_read_file(const char *path, char *to, size_t bytes)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
 

@@ -36,9 +36,6 @@ void users_write(const struct users *users, struct text *to);
  * Errors: LOOM_E_INVALID or LOOM_E_NOMEM. */
 int users_read(struct loom_slice text, const struct users *known, struct users *ret);
 
-/* users_read_file() reads up to `bytes` bytes of a file. It returns their number, or -errno. */
-ssize_t users_read_file(const char *path, char *to, size_t bytes);
-
 struct users_file {
     const char *path;
     unsigned options; /* Mask of enum permissions_option. */

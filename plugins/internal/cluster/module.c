@@ -173,7 +173,7 @@ static int clustering_join(struct server *server, struct error *error)
                                         .arg = bus,
                                         .members_changed = report_members,
                                         .owner = server,
-                                        .replace_file = disk_bounded_replace};
+                                        .save_file = disk_bounded_save};
 
     snprintf(settings.labels.zone, MEMBERS_LABEL_BYTES, "%s", own->zone);
     snprintf(settings.labels.machine, MEMBERS_LABEL_BYTES, "%s", own->machine);

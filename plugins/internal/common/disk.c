@@ -5,6 +5,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
@@ -292,6 +293,16 @@ int disk_rewrite(const char *path, const void *at, size_t bytes, const char **re
     /* The rename is durable only after the directory is synced. */
     *ret_step = "sync the directory of";
     return real_sync_dir(disk_real(), dirname(real));
+}
+
+int disk_unsupported_version(const char *name, uint64_t version, uint32_t supported,
+                             struct error *error)
+{
+    return error_set(error, LOOM_E_UNSUPPORTED,
+                     "unsupported version: %.280s has format version %" PRIu64
+                     ", but this release reads version %u. Use the %s release that wrote it, "
+                     "and see the guide \"Upgrading\". Nothing was changed",
+                     name, version, supported, version < supported ? "older" : "newer");
 }
 
 uint64_t disk_identity(struct disk *disk, int fd)

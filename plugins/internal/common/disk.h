@@ -14,6 +14,8 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+#include "core/base/error.h"
+
 enum disk_open_mode {
     DISK_READ,     /* Open an existing file for reading. */
     DISK_WRITE,    /* Open an existing file for reading and writing. */
@@ -87,6 +89,11 @@ int disk_replace(struct disk *disk, const char *dir, const char *name, const voi
  * After a failure, *ret_step describes the failed step, for a message of the form "cannot STEP
  * PATH". */
 int disk_rewrite(const char *path, const void *at, size_t bytes, const char **ret_step);
+
+/* disk_unsupported_version() sets the error for an intact file that another release has written,
+ * and returns LOOM_E_UNSUPPORTED. */
+int disk_unsupported_version(const char *name, uint64_t version, uint32_t supported,
+                             struct error *error);
 
 /* disk_identity() calls the identity() operation, or returns 0 if the disk has none. */
 uint64_t disk_identity(struct disk *disk, int fd);

@@ -11,8 +11,11 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 
+#define OPERATOR_FILE STATE_FILE_COUNT
+
 struct file_job {
-    char path[PATH_MAX], name[NAME_MAX + 1]; /* If name is not empty, path is its directory. */
+    char path[PATH_MAX];  /* The directory of a state file, or the path of another file. */
+    enum state_file file; /* OPERATOR_FILE for the latter. */
     bool deletes, is_done;
     bool is_abandoned; /* True if the caller has stopped waiting, so the thread frees the job. */
     int rc;
@@ -27,12 +30,14 @@ static struct file_job *running_job;
 
 static int job_execute(struct file_job *job)
 {
-    char path[sizeof job->path + sizeof job->name];
+    char path[sizeof job->path + NAME_MAX + 1];
 
-    if (*job->name == '\0') return disk_rewrite(job->path, job->data, job->bytes, &job->step);
+    if (job->file == OPERATOR_FILE)
+        return disk_rewrite(job->path, job->data, job->bytes, &job->step);
     if (!job->deletes)
-        return disk_replace(disk_real(), job->path, job->name, job->data, job->bytes, NULL);
-    snprintf(path, sizeof path, "%s/%s", job->path, job->name);
+        return state_file_write(disk_real(), job->path, job->file, slice_of(job->data, job->bytes),
+                                NULL);
+    snprintf(path, sizeof path, "%s/%s", job->path, state_file_name(job->file));
     return unlink(path) == 0 || errno == ENOENT ? 0 : -errno;
 }
 
@@ -71,15 +76,15 @@ static int job_run(struct file_job *job, uint32_t wait_ms)
     return job->is_done ? job->rc : -ETIMEDOUT;
 }
 
-static int job_submit(const char *path, const char *name, const void *at, size_t bytes,
+static int job_submit(const char *path, enum state_file file, const void *at, size_t bytes,
                       const char **ret_step, uint32_t wait_ms)
 {
-    if (strlen(path) >= PATH_MAX || strlen(name) > NAME_MAX) return -ENAMETOOLONG;
+    if (strlen(path) >= PATH_MAX) return -ENAMETOOLONG;
     struct file_job *job = mem_zalloc(MEM_OTHER, sizeof *job + bytes);
 
     if (job == NULL) return -ENOMEM;
     strcpy(job->path, path);
-    strcpy(job->name, name);
+    job->file = file;
     job->deletes = at == NULL;
     job->bytes = bytes;
     if (at != NULL) memcpy(job->data, at, bytes);
@@ -92,15 +97,15 @@ static int job_submit(const char *path, const char *name, const void *at, size_t
     return rc;
 }
 
-int disk_bounded_replace(const char *dir, const char *name, const void *at, size_t bytes,
-                         uint32_t wait_ms)
+int disk_bounded_save(const char *dir, enum state_file file, struct loom_slice body,
+                      uint32_t wait_ms)
 {
-    return job_submit(dir, name, at, bytes, &(const char *){NULL}, wait_ms);
+    return job_submit(dir, file, body.data, body.len, &(const char *){NULL}, wait_ms);
 }
 
 int disk_bounded_rewrite(const char *path, const void *at, size_t bytes, const char **ret_step,
                          uint32_t wait_ms)
 {
     *ret_step = "wait for the disk";
-    return job_submit(path, "", at, bytes, ret_step, wait_ms);
+    return job_submit(path, OPERATOR_FILE, at, bytes, ret_step, wait_ms);
 }

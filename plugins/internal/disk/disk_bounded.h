@@ -12,15 +12,15 @@
 #ifndef PLUGINS_INTERNAL_DISK_DISK_BOUNDED_H
 #define PLUGINS_INTERNAL_DISK_DISK_BOUNDED_H
 
-#include "plugins/internal/common/disk.h"
+#include "plugins/internal/common/state_file.h"
 
 /* The limit for a caller that reports the result to a client. */
 #define DISK_BOUNDED_WAIT_MS 2000u
 
-/* disk_bounded_replace() is disk_replace() on the real disk. If `at` is NULL, it deletes the file
- * instead. */
-int disk_bounded_replace(const char *dir, const char *name, const void *at, size_t bytes,
-                         uint32_t wait_ms);
+/* disk_bounded_save() is state_file_write() on the real disk. If body.data is NULL, it deletes the
+ * file instead. */
+int disk_bounded_save(const char *dir, enum state_file file, struct loom_slice body,
+                      uint32_t wait_ms);
 /* disk_bounded_rewrite() is disk_rewrite(). */
 int disk_bounded_rewrite(const char *path, const void *at, size_t bytes, const char **ret_step,
                          uint32_t wait_ms);

@@ -11,31 +11,28 @@
 #include "plugins/internal/disk/disk_bounded.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
-#define CLOCK_FILE "clock"
-#define CLOCK_HEAD "loomcache clock 1 skew_s "
+#define SKEW_LABEL "skew_s "
 #define SKEW_MAX_S (INT64_C(1) << 40)
 /* An I/O thread saves the skew, and waits at most this long for the disk. */
 #define SKEW_WAIT_MS 100
 
-/* skew_load() returns the saved skew in seconds. It returns 0 if the file does not exist, which
- * means that the system clock was never set. */
-static int64_t skew_load(const char *dir)
+static bool skew_parse(struct loom_slice body, int64_t *ret_s)
 {
-    const size_t head = strlen(CLOCK_HEAD);
-    char line[64] = "";
-    ssize_t n = disk_read_file(disk_real(), dir, CLOCK_FILE, line, sizeof line - 1);
-    int64_t skew_s;
+    return slice_take(&body, SKEW_LABEL) && bytes_to_i64(slice_cut(&body, '\n'), ret_s) &&
+           *ret_s > -SKEW_MAX_S && *ret_s < SKEW_MAX_S;
+}
 
-    if (n == -ENOENT) return 0;
-    if (n > 0 && strncmp(line, CLOCK_HEAD, head) == 0 &&
-        bytes_to_i64(slice_of(line + head, strcspn(line + head, "\n")), &skew_s) &&
-        skew_s > -SKEW_MAX_S && skew_s < SKEW_MAX_S)
-        return skew_s;
-    LOG_WARN("persistence",
-             "cannot load the clock offset: %s/" CLOCK_FILE " is not a readable version 1 file. "
-             "If the system clock was ever changed, keys may expire early or late by that amount",
-             dir);
-    return 0;
+int clock_file_load(struct server *server, struct error *error)
+{
+    const char *dir = wal_data_dir(server);
+    struct text body;
+    struct error why;
+    int rc = state_file_read(disk_real(), dir, STATE_FILE_CLOCK, &body, &why);
+
+    if (rc == 0 && !skew_parse(text_bytes(&body), &wal_plugin_of(server)->saved_skew_s))
+        rc = state_file_corrupt(dir, STATE_FILE_CLOCK, "the offset is invalid", &why);
+    text_free(&body);
+    return rc < 0 ? error_set(error, rc, "%s", why.text) : 0;
 }
 
 /* skew_save() returns false if it must be called again, because the disk is busy. */
@@ -43,12 +40,12 @@ static bool skew_save(struct server *server, int64_t skew_s)
 {
     const char *dir = wal_data_dir(server);
     char line[64];
-    int n = snprintf(line, sizeof line, CLOCK_HEAD "%" PRId64 "\n", skew_s);
-    int rc = disk_bounded_replace(dir, CLOCK_FILE, line, (size_t)n, SKEW_WAIT_MS);
+    int n = snprintf(line, sizeof line, SKEW_LABEL "%" PRId64 "\n", skew_s);
+    int rc = disk_bounded_save(dir, STATE_FILE_CLOCK, slice_of(line, (size_t)n), SKEW_WAIT_MS);
 
     if (rc != 0 && rc != -ETIMEDOUT && rc != -EBUSY)
         LOG_WARN("persistence",
-                 "cannot save the clock offset to %s/" CLOCK_FILE ": %s. After a restart, keys "
+                 "cannot save the clock offset to %s/clock: %s. After a restart, keys "
                  "may expire early or late by the amount that the system clock was changed",
                  dir, strerror(-rc));
     return rc != -EBUSY;
@@ -56,5 +53,5 @@ static bool skew_save(struct server *server, int64_t skew_s)
 
 void clock_file_resume(struct server *server, uint64_t timestamp_ms)
 {
-    timekeeping_resume(server, skew_load(wal_data_dir(server)), timestamp_ms, skew_save);
+    timekeeping_resume(server, wal_plugin_of(server)->saved_skew_s, timestamp_ms, skew_save);
 }

@@ -13,15 +13,15 @@
 /* The disk is probed this often. With the default of persistence.stall_timeout, a stall of an idle
  * disk is reported after at most 4.5 s. */
 #define PROBE_MS 500
-#define PROTECTION_FILE "restored"
 #define SAVE_WAIT_MS 100
 
 bool disk_monitor_load_protection(struct server *server)
 {
-    char byte;
+    int rc = state_file_read(disk_real(), wal_data_dir(server), STATE_FILE_RESTORED, NULL, NULL);
 
+    /* wal_node_open() reports and repairs a damaged marker. */
     return wal_plugin_of(server)->disk_monitor.is_protection_saved =
-               disk_read_file(disk_real(), wal_data_dir(server), PROTECTION_FILE, &byte, 1) >= 0;
+               rc == 0 || rc == LOOM_E_CORRUPT;
 }
 
 /* Restored keys may exceed a limit slightly, so a restart without the protection would evict some.
@@ -31,8 +31,8 @@ static void save_protection(struct server *server, struct disk_monitor *monitor)
     bool is_protected = store_restore_phase(server->store) != RESTORE_OFF;
 
     if (is_protected == monitor->is_protection_saved || !wal_node_ready(server->wal_node)) return;
-    int rc = disk_bounded_replace(wal_data_dir(server), PROTECTION_FILE, is_protected ? "" : NULL,
-                                  0, SAVE_WAIT_MS);
+    int rc = disk_bounded_save(wal_data_dir(server), STATE_FILE_RESTORED,
+                               slice_of(is_protected ? "" : NULL, 0), SAVE_WAIT_MS);
 
     if (rc == 0 || rc == -ETIMEDOUT) monitor->is_protection_saved = is_protected;
 }

@@ -10,6 +10,7 @@
 #include "core/plugin/bundled.h"
 #include "core/server/audit.h"
 #include "core/server/run.h"
+#include "plugins/internal/wal/clock_file.h"
 #include "plugins/internal/wal/cmd_backup.h"
 #include "plugins/internal/wal/files/copy_watch.h"
 #include "plugins/internal/wal/files/format.h"
@@ -152,6 +153,7 @@ static int wal_module_open(struct server *server, struct error *error)
     int rc = fit_to_volume(server->config, error);
 
     if (rc == 0) rc = open_wal_node(server, error);
+    if (rc == 0) rc = clock_file_load(server, error);
     if (rc != 0) return rc;
     report_restore(server);
     /* The data directory decides the number of groups. */

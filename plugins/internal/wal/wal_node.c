@@ -8,6 +8,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/base/mutex.h"
+#include "plugins/internal/common/state_file.h"
 #include "plugins/internal/wal/recovery/identity.h"
 #include "plugins/internal/wal/recovery/set_aside.h"
 #include "plugins/internal/wal/snapshot/snapshotter.h"
@@ -127,6 +128,7 @@ int wal_node_open(const struct wal_node_settings *settings, struct store *store,
     if (w == NULL) return error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
     int rc = lock_data_dir(w, error);
 
+    if (rc == 0) state_file_repair_markers(w->disk, w->dir);
     if (rc == 0) rc = set_aside_if_requested(w, error);
     if (rc == 0) rc = identity_open(w, error);
     if (rc == 0) rc = open_groups(w, error);

@@ -37,7 +37,8 @@ struct wal_plugin { /* This is the state of the wal plugin. */
     struct recovery recovery;
     struct disk_monitor disk_monitor;
     struct backups backups;
-    uint32_t sync; /* Atomic copy of the setting persistence.sync. */
+    int64_t saved_skew_s; /* The skew that the file `clock` had at the start. */
+    uint32_t sync;        /* Atomic copy of the setting persistence.sync. */
 };
 
 extern const struct module wal_module;

@@ -417,7 +417,7 @@ def test_a_change_needs_a_majority_and_a_local_one_does_not(scene):
     stored = cluster.directory_of(0) / "members"
     stored.write_bytes(stored.read_bytes().replace(b"none", b"fifo"))
     node = cluster.start(0).wait_ready()
-    assert "corrupt membership file" in node.log()
+    assert f"corrupt state file {stored}" in node.log()
     reply = until(lambda: "LOADING" not in (said := ask(node, "GET", "key")) and said, "the start")
     assert reply.startswith("CLUSTERDOWN")
     cluster.start(1)

@@ -1,18 +1,16 @@
 """This suite flips a byte in the memory of a live node. The cluster must detect, report and repair the corruption."""
-import os
 import re
 
 import pytest
 
 from kit.cluster import Clients, Cluster
+from kit.corruption import VALUE, flip_value
 from kit.doctor import finding, report
 from kit.loomctl import ctl, declined
 from kit.until import until
-from kit.wire import Refused
 
 pytestmark = [pytest.mark.elections("1s"), pytest.mark.slow]
 
-VALUE = b"a value that nobody touches"
 DIVERGENT = 'loomcache_check_divergent_groups{state="%s"}'
 
 
@@ -30,15 +28,6 @@ def start(scene, scrub_interval):
 
 def leader(cluster):
     return int(until(lambda: cluster.status(0)["leaders"][0], "a leader")[-1]) - 1
-
-
-def flip(node, offset=0):
-    with node.wire() as wire:
-        until(lambda: not isinstance(wire.ask("DEBUG", "OBJECT", "victim"), Refused), "the key to arrive")
-        entry = int(re.search(r"at:(\w+)", wire.ask("DEBUG", "OBJECT", "victim"))[1], 16)
-    with open(f"/proc/{node.process.pid}/mem", "r+b", buffering=0) as memory:
-        at = entry + os.pread(memory.fileno(), 64, entry).index(VALUE) + offset
-        os.pwrite(memory.fileno(), bytes([VALUE[offset] ^ 1]), at)
 
 
 def copies(cluster):
@@ -69,7 +58,7 @@ def test_a_follower_and_then_a_leader_are_healed_under_load(scene):
             term = cluster.status(0)["terms"][0]
             node = cluster.nodes[(leader(cluster) + place) % 3]
             before = counted(node, "reinstalls")
-            flip(node)
+            flip_value(node)
             evidence = await_reinstall(node, before)
             assert "quarantined: the digest at entry" in evidence, evidence
             assert "the key that differs is 'victim'" in evidence, evidence
@@ -88,7 +77,7 @@ def test_a_follower_and_then_a_leader_are_healed_under_load(scene):
 def test_the_key_is_named_and_the_copy_serves_nobody(scene):
     cluster = start(scene, 0)
     node = cluster.nodes[(leader(cluster) + 1) % 3]
-    flip(node)
+    flip_value(node)
     with node.wire() as plain, node.wire() as readonly:
         assert readonly.ask("READONLY") == "OK"
         assert plain.ask("APPEND", "victim", "!") == len(VALUE) + 1
@@ -108,7 +97,7 @@ def test_the_key_is_not_named_to_an_unconfirmed_user(scene):
     cluster = start(scene, "500ms")
     with cluster.nodes[0].wire() as wire:
         until(lambda: wire.ask("ACL", "SETUSER", "app", "on") == "OK", "the user to be created")
-    flip(cluster.nodes[2])
+    flip_value(cluster.nodes[2])
     assert "victim" in await_reinstall(cluster.nodes[2])
     cluster.kill(0)
     cluster.kill(1)
@@ -121,8 +110,8 @@ def test_the_key_is_not_named_to_an_unconfirmed_user(scene):
 def test_the_doctor_names_a_split_that_waits_for_a_dispute(scene):
     cluster = start(scene, 0)
     good, first, second = cluster.nodes
-    flip(first, 0)
-    flip(second, 1)
+    flip_value(first, 0)
+    flip_value(second, 1)
     ctl(good, "cluster", "scrub")
     until(lambda: all(node.metrics()[DIVERGENT % "disputed"] for node in cluster.nodes), "the dispute", 60)
     until(lambda: good.wire().ask("LOOM.CLUSTER", "GROUPS", 2) == "OK", "the request to be accepted")
@@ -135,8 +124,8 @@ def test_without_a_majority_nothing_is_overwritten_until_an_operator_chooses(sce
     cluster = start(scene, 0)
     good, first, second = cluster.nodes
     assert "neither quarantined nor disputed" in ctl(first, "cluster", "reinstall", 0, "node-1", code=1)[1]
-    flip(first, 0)
-    flip(second, 1)
+    flip_value(first, 0)
+    flip_value(second, 1)
     ctl(good, "cluster", "scrub")
     for node in cluster.nodes:
         until(lambda node=node: node.metrics()[DIVERGENT % "disputed"] == 1, "the dispute", 60)

@@ -82,7 +82,7 @@ def test_nodes_whose_clocks_differ_agree(scene):
     def time_of_data_s(i):
         """Returns how many seconds node i's data clock is ahead of the real time."""
         saved = cluster.directory_of(i) / "clock"
-        return aheads_s[i] + (int(saved.read_text().split()[-1]) if saved.exists() else 0)
+        return aheads_s[i] + (int(saved.read_text().split("skew_s")[1].split()[0]) if saved.exists() else 0)
 
     until(lambda: all(abs(time_of_data_s(i) - time_of_data_s(0)) < 100 for i in (1, 2)), "the nodes to agree")
     for i, node in enumerate(cluster.nodes):

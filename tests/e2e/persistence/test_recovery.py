@@ -390,9 +390,9 @@ def test_owner_missing(scene):
     owner = (durable.directory / "node").read_bytes()
     (durable.directory / "node").unlink()
     for _ in range(2):
-        refuses(durable, "missing node file", "Restore it from a copy")
+        refuses(durable, f"missing state file {durable.directory}/node", "Restore it from a copy")
     verified = tool("wal", "verify", durable.directory)
-    assert verified.returncode == 1 and "node: the node identity file is missing" in verified.stderr, verified
+    assert verified.returncode == 1 and "node: missing state file" in verified.stderr, verified
     (durable.directory / "node").write_bytes(owner)
     with durable.start().wire() as wire:
         holds(wire, expected)

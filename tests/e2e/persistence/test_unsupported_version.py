@@ -8,6 +8,7 @@ import pytest
 
 from kit import where
 from kit.cluster import Cluster
+from kit.corruption import crc32c
 from kit.durable import Durable
 from kit.loomctl import tool
 from kit.refusal import EXIT_CONFIG, assert_message, assert_refused, fingerprint
@@ -18,15 +19,6 @@ pytestmark = pytest.mark.needs_wal
 UNSUPPORTED = "unsupported version"
 STEPS = (-1, 1)
 CRC_OFFSETS = {b"LOOM-WAL": 60, b"LOOMSNAP": 40, b"LOOMBACK": 24}
-
-
-def crc32c(data):
-    crc = 0xffffffff
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = (crc >> 1) ^ (0x82f63b78 if crc & 1 else 0)
-    return crc ^ 0xffffffff
 
 
 def change_version(path, step, is_intact=True):

@@ -147,7 +147,7 @@ def test_a_member_without_group_0_remembers_its_users(scene):
     marker = cluster.directory_of(survivor) / "users"
     marker.write_text(marker.read_text().replace("+get", "+set"))
     node = restart(cluster, survivor)
-    assert "cannot read the last known ACL users" in node.log()
+    assert f"corrupt state file {marker}" in node.log()
     assert node.wire().ask("INFO").startswith(UNSURE) and node.wire().ask("LOOM.BACKUP", "BEGIN").startswith(UNSURE)
     node = restart(cluster, survivor, server__requirepass_file=password)
     tool("-a", "unused", *backup, port=node.port)

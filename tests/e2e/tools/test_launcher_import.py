@@ -9,6 +9,7 @@ import time
 import pytest
 
 from kit import launcher
+from kit.corruption import crc32c
 from kit.launcher import rdb
 from kit.preload import preloaded
 from kit.scene import free_port
@@ -51,8 +52,11 @@ def test_a_dump_is_imported_once_and_must_not_change(scene):
     assert "dump.rdb has changed" in launcher.refusal(scene) and "move loomcache-data" in launcher.refusal(scene)
     dump.unlink()
     record = scene.directory / "loomcache-data/imported"
-    record.write_text(record.read_text().replace("import 1", "import 2"))
+    intact = record.read_bytes()
+    newer = intact[:-13].replace(b"imported 2", b"imported 3")
+    record.write_bytes(newer + b"crc %08x\n" % crc32c(newer))
     assert "unsupported version" in launcher.refusal(scene)
+    record.write_bytes(intact)
     shutil.rmtree(scene.directory / "appendonlydir")
     assert ask_and_stop(launcher.start(scene, "--save", ""), ("MGET", "a", "b")) == [[b"new", None]]
     record.unlink()  # The directory now looks like that of a node that has started empty.

@@ -61,7 +61,8 @@ static int take_header(struct reading *r)
     if (!crc_matches(r, header, 24, le_get(header + 24, 4)))
         return corrupt(r, 0, "CRC mismatch in the header");
     if (le_get(header + 8, 4) != ARCHIVE_VERSION)
-        return format_unsupported("the backup", le_get(header + 8, 4), ARCHIVE_VERSION, r->error);
+        return disk_unsupported_version("the backup", le_get(header + 8, 4), ARCHIVE_VERSION,
+                                        r->error);
     r->n_declared = le_get(header + 12, 4);
     r->declared_bytes = le_get(header + 16, 8);
     if (r->n_declared > ARCHIVE_MEMBERS_MAX) return corrupt(r, 12, "too many members");

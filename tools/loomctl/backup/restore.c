@@ -15,6 +15,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "plugins/internal/common/state_file.h"
 #include "plugins/internal/wal/recovery/regroup.h"
 #include "tools/loomctl/backup/archive.h"
 #include "tools/loomctl/backup/backup_check.h"
@@ -86,10 +87,11 @@ static int write_request(const char *dir, const struct regroup_request *request,
 {
     if (request->n_groups == 0 && !request->may_evict) return 0;
     char text[96];
-    int bytes = snprintf(text, sizeof text, REGROUP_FORMAT, request->n_groups, request->may_evict);
-    int rc = disk_replace(disk_real(), dir, REGROUP_FILE, text, (size_t)bytes, NULL);
 
-    return rc == 0 ? 0 : restore_failed(dir, "cannot write the file " REGROUP_FILE, -rc, error);
+    snprintf(text, sizeof text, REGROUP_FORMAT, request->n_groups, request->may_evict);
+    int rc = state_file_write(disk_real(), dir, STATE_FILE_RESTORE, slice_of_text(text), NULL);
+
+    return rc == 0 ? 0 : restore_failed(dir, "cannot write the file restore", -rc, error);
 }
 
 /* unpack_locked() locks the directory while it unpacks, so that a node started meanwhile fails with

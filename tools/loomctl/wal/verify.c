@@ -13,6 +13,7 @@
 
 #include "core/base/bytes.h"
 #include "core/base/mem.h"
+#include "plugins/internal/common/state_file.h"
 #include "plugins/internal/wal/files/recover.h"
 #include "plugins/internal/wal/files/segment.h"
 #include "plugins/internal/wal/files/snapshot.h"
@@ -223,18 +224,19 @@ static void verify_end(struct file_check *verify)
     report_fault(verify, &why);
 }
 
-/* verify_owner() checks for the node identity file, without which a node cannot start. */
-static void verify_owner(struct file_check *verify)
+/* verify_state_files() checks the small files. A directory with a WAL must have the file `node`. */
+static void verify_state_files(struct file_check *verify)
 {
-    char path[SEGMENT_PATH_BYTES];
-    struct error why = {0};
-    bool has_path = snprintf(path, sizeof path, "%s/node", verify->dir) < (int)sizeof path;
+    struct error why;
 
-    if (verify->wal_end_position == 0 || !has_path || access(path, F_OK) == 0) return;
-    error_set(&why, LOOM_E_CORRUPT,
-              "node: the node identity file is missing. Copy it back from a copy of this data "
-              "directory, or restore a backup into an empty directory");
-    report_fault(verify, &why);
+    for (enum state_file file = 0; file < STATE_FILE_COUNT; file++) {
+        int rc = state_file_read(verify->disk, verify->dir, file, NULL, &why);
+        bool is_needed = file == STATE_FILE_NODE && verify->wal_end_position != 0;
+
+        if (rc == 0 || (rc == STATE_FILE_MISSING && !is_needed)) continue;
+        error_wrap(&why, "%s", state_file_name(file));
+        report_fault(verify, &why);
+    }
 }
 
 /* warn_if_used() warns and returns true if a node is using the directory, because concurrent writes
@@ -319,7 +321,7 @@ int wal_run_verify(struct link *link, const struct ctl_args *args, struct error 
     if (used)
         verify.wal_end_position = 0; /* The end moves while the node runs, so it is not checked. */
     if (rc == 0) verify_end(&verify);
-    if (rc == 0) verify_owner(&verify);
+    if (rc == 0) verify_state_files(&verify);
     mem_free(MEM_LOG, verify.segments);
     return rc != 0 ? rc : report_result(&verify, error);
 }

@@ -4,6 +4,7 @@
 
 #include "core/command/broadcast.h"
 #include "plugins/internal/cluster/placement/members.h"
+#include "plugins/internal/common/state_file.h"
 
 #define CLUSTER_NAME_BYTES 128u       /* Size of a node name, including the NUL. */
 #define CLUSTER_HOST_BYTES 254u       /* Size of the longest name in DNS, including the NUL. */
@@ -54,10 +55,10 @@ struct cluster_settings {
      * change. It runs on the cluster thread with the cluster's lock held. It may be NULL. */
     void (*members_changed)(void *owner, const char *description);
     void *owner;
-    /* replace_file() is disk_replace() with a time limit, for a file that the cluster thread need
+    /* save_file() is state_file_write() with a time limit, for a file that the cluster thread need
      * not wait for. It is NULL with a simulated disk. */
-    int (*replace_file)(const char *dir, const char *name, const void *at, size_t bytes,
-                        uint32_t wait_ms);
+    int (*save_file)(const char *dir, enum state_file file, struct loom_slice body,
+                     uint32_t wait_ms);
 };
 
 #endif

@@ -1,8 +1,7 @@
 /* This file records the findings (the evidence) of the consistency check. A corrupt value may also
  * be in the node's own snapshot, so a quarantine must survive a restart. The state is saved in the
- * file `divergence`, which is created when it is first needed:
+ * state file `divergence`, which is created when it is first needed:
  *
- *   version 1
  *   quarantined GROUP INDEX      or: disputed GROUP INDEX
  *   evidence TEXT */
 #include "plugins/internal/cluster/check/check_private.h"
@@ -16,9 +15,8 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "plugins/internal/common/state_file.h"
 
-#define FILE_NAME "divergence"
-#define FIRST_LINE "version 1"
 #define EVIDENCE "evidence "
 #define FILE_BYTES (WAL_NODE_GROUPS_MAX * 48u + CHECK_EVIDENCE_MAX * (CHECK_EVIDENCE_BYTES + 16))
 #define SAVE_AGAIN_MS 10000u
@@ -69,7 +67,7 @@ bool check_evidence(struct cluster *c, uint32_t i, char ret[CHECK_EVIDENCE_BYTES
 
 static size_t evidence_print(struct checks *all, char *text)
 {
-    size_t n = (size_t)snprintf(text, FILE_BYTES, FIRST_LINE "\n");
+    size_t n = 0;
     char line[CHECK_EVIDENCE_BYTES];
 
     DATA_GROUPS_EACH (i, all->c->wal_node) {
@@ -100,10 +98,11 @@ void evidence_save(struct checks *all, uint64_t now_ms)
     char *text = mem_alloc(MEM_OTHER, FILE_BYTES);
 
     if (text != NULL)
-        rc = disk_replace(w->disk, w->dir, FILE_NAME, text, evidence_print(all, text), NULL);
+        rc = state_file_write(w->disk, w->dir, STATE_FILE_DIVERGENCE,
+                              slice_of(text, evidence_print(all, text)), NULL);
     mem_free(MEM_OTHER, text);
     if (rc == 0) return;
-    LOG_WARN("check", "cannot write %s/" FILE_NAME ": %s", w->dir, strerror(-rc));
+    LOG_WARN("check", "cannot write %s/divergence: %s", w->dir, strerror(-rc));
     STORE_RELAXED(all->unsaved, true);
     all->save_ms = now_ms + SAVE_AGAIN_MS;
 }
@@ -134,33 +133,16 @@ static bool evidence_parse_line(struct checks *all, const char *line)
     return true;
 }
 
-static int evidence_parse(struct checks *all, const char *path, char *text, struct error *error)
-{
-    for (uint32_t number = 1; text != NULL; number++) {
-        const char *line = strsep(&text, "\n");
-
-        if (number == 1 ? strcmp(line, FIRST_LINE) == 0
-                        : *line == '\0' || evidence_parse_line(all, line))
-            continue;
-        return error_set(error, LOOM_E_CORRUPT,
-                         "cannot parse %s: line %u is invalid. Remove the file, start the node and "
-                         "run 'loomctl cluster scrub'",
-                         path, number);
-    }
-    return 0;
-}
-
 int evidence_load(struct checks *all, struct error *error)
 {
-    char path[4096], *text = mem_zalloc(MEM_OTHER, FILE_BYTES + 1);
-    ssize_t bytes =
-        disk_read_file(all->c->wal_node->disk, all->c->wal_node->dir, FILE_NAME, text, FILE_BYTES);
-    int rc = 0;
+    const struct wal_node *w = all->c->wal_node;
+    struct text body;
+    struct error why;
+    int rc = state_file_read(w->disk, w->dir, STATE_FILE_DIVERGENCE, &body, &why);
 
-    snprintf(path, sizeof path, "%.4000s/" FILE_NAME, all->c->wal_node->dir);
-    if (bytes >= 0) rc = evidence_parse(all, path, text, error);
-    else if (bytes != -ENOENT)
-        rc = error_set(error, LOOM_E_IO, "cannot read %s: %s", path, strerror((int)-bytes));
-    mem_free(MEM_OTHER, text);
-    return rc;
+    for (char *rest = body.at; rc == 0 && rest != NULL && *rest != '\0';)
+        if (!evidence_parse_line(all, strsep(&rest, "\n")))
+            rc = state_file_corrupt(w->dir, STATE_FILE_DIVERGENCE, "a line is invalid", &why);
+    text_free(&body);
+    return rc < 0 ? error_set(error, rc, "%s", why.text) : 0;
 }

@@ -4,16 +4,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/random.h"
 #include "plugins/internal/cluster/membership/membership.h"
-#include "plugins/internal/wal/files/format.h"
+#include "plugins/internal/common/state_file.h"
 
-#define RETRY_MS 5000u /* Delay before another attempt after a failed write. */
-#define FILE_NAME "cluster"
-#define FILE_BYTES 8192u /* Maximum file size. */
+#define RETRY_MS 5000u   /* Delay before another attempt after a failed write. */
+#define FILE_BYTES 8192u /* Maximum size of the body. */
 
 static const char *const state_names[] = {"nothing", "accepted", "formed",
                                           "joined",  "started",  "alone"};
@@ -23,8 +21,7 @@ static const char *const state_names[] = {"nothing", "accepted", "formed",
 static size_t write_text(const struct cluster_file *file, char *at, size_t capacity)
 {
     char id[ID_TEXT_BYTES];
-    size_t n = (size_t)snprintf(at, capacity, "loomcache cluster %u\nstate %s\n",
-                                CLUSTER_FILE_VERSION, state_names[file->state]);
+    size_t n = (size_t)snprintf(at, capacity, "state %s\n", state_names[file->state]);
 
     id_text(file->id, id);
     if (file->state != CLUSTER_FILE_NOTHING)
@@ -41,7 +38,6 @@ static size_t write_text(const struct cluster_file *file, char *at, size_t capac
     for (uint32_t i = group_set_next(&file->forced, 0); i < WAL_NODE_IDS_MAX;
          i = group_set_next(&file->forced, i + 1))
         n += (size_t)snprintf(at + n, capacity - n, "lone %u\n", i);
-    n += (size_t)snprintf(at + n, capacity - n, "crc %08x\n", crc32c(0, at, n));
     ASSERT(n < capacity); /* Every field has a bounded length, so the text always fits. */
     return n;
 }
@@ -89,33 +85,19 @@ static bool parse_line(const char *line, struct cluster_file *ret)
     return sscanf(line, "id %32s", text) == 1 && id_parse(text, ret->id);
 }
 
-static int cluster_file_parse(const char *dir, char *text, struct cluster_file *ret,
-                              struct error *error)
+/* cluster_file_load() leaves *ret unchanged if the file does not exist. */
+static int cluster_file_load(struct disk *disk, const char *dir, struct cluster_file *ret,
+                             struct error *error)
 {
-    char *crc_line = strstr(text, "\ncrc "), *line, *next;
-    unsigned crc = 0, version = 0;
+    struct text body;
+    struct error why;
+    int rc = state_file_read(disk, dir, STATE_FILE_CLUSTER, &body, &why);
 
-    if (crc_line != NULL) sscanf(crc_line, "\ncrc %8x", &crc);
-    if (crc_line == NULL || crc != crc32c(0, text, (size_t)(crc_line + 1 - text)))
-        return error_set(
-            error, LOOM_E_CORRUPT,
-            "corrupt cluster file %s/cluster: offset 0: CRC mismatch. Restore the file from a copy "
-            "of this data directory, or empty the directory to rejoin as a new node",
-            dir);
-    crc_line[1] = '\0';
-    line = strchr(text, '\n');
-    if (sscanf(text, "loomcache cluster %u", &version) != 1 || version != CLUSTER_FILE_VERSION)
-        return error_set(error, LOOM_E_CORRUPT,
-                         "invalid cluster file %s/cluster: offset 0: unknown header", dir);
-    for (line++; *line != '\0'; line = next) {
-        next = strchr(line, '\n') + 1; /* Every line ends with a newline. */
-        next[-1] = '\0';
-        if (!parse_line(line, ret))
-            return error_set(
-                error, LOOM_E_CORRUPT,
-                "invalid cluster file %s/cluster: offset %td: unknown or malformed line: %.60s",
-                dir, line - text, line);
-    }
+    for (char *rest = body.at; rc == 0 && rest != NULL && *rest != '\0';)
+        if (!parse_line(strsep(&rest, "\n"), ret))
+            rc = state_file_corrupt(dir, STATE_FILE_CLUSTER, "a line is invalid", &why);
+    text_free(&body);
+    if (rc < 0) return error_set(error, rc, "%s", why.text);
     if (ret->protocol <= protocol_newest()) return 0;
     return error_set(error, LOOM_E_CONFIG,
                      "unsupported version of the peer protocol: the cluster in %.200s has "
@@ -128,26 +110,18 @@ static int cluster_file_parse(const char *dir, char *text, struct cluster_file *
 
 int cluster_file_check_protocol(const char *dir, struct error *error)
 {
-    char text[FILE_BYTES + 1] = "";
     struct cluster_file file = {0};
     struct error why;
 
-    if (disk_read_file(disk_real(), dir, FILE_NAME, text, FILE_BYTES) < 0) return 0;
-    if (cluster_file_parse(dir, text, &file, &why) != LOOM_E_CONFIG) return 0;
+    if (cluster_file_load(disk_real(), dir, &file, &why) != LOOM_E_CONFIG) return 0;
     return error_set(error, why.code, "%s", why.text);
 }
 
 static int cluster_file_read(const struct wal_node *w, struct cluster_file *ret,
                              struct error *error)
 {
-    char *text = mem_zalloc(MEM_OTHER, FILE_BYTES + 1);
-    ssize_t bytes = disk_read_file(w->disk, w->dir, FILE_NAME, text, FILE_BYTES);
-    int rc = bytes >= 0 ? cluster_file_parse(w->dir, text, ret, error) : 0;
+    int rc = cluster_file_load(w->disk, w->dir, ret, error);
 
-    mem_free(MEM_OTHER, text);
-    if (bytes < 0 && bytes != -ENOENT)
-        return error_set(error, LOOM_E_IO, "cannot read cluster file %s/cluster: %s", w->dir,
-                         strerror((int)-bytes));
     if (rc == 0 && ret->state != CLUSTER_FILE_NOTHING && ret->n_groups != w->map.n_initial)
         return error_set(
             error, LOOM_E_CORRUPT,
@@ -186,9 +160,10 @@ static bool cluster_file_write(struct cluster *c, const struct cluster_file *fil
     char *text = mem_alloc(MEM_OTHER, FILE_BYTES);
     struct error error;
     bool uncertain = false;
-    int rc = text != NULL ? disk_replace(w->disk, w->dir, FILE_NAME, text,
-                                         write_text(file, text, FILE_BYTES), &uncertain)
-                          : -ENOMEM;
+    int rc = text != NULL
+                 ? state_file_write(w->disk, w->dir, STATE_FILE_CLUSTER,
+                                    slice_of(text, write_text(file, text, FILE_BYTES)), &uncertain)
+                 : -ENOMEM;
 
     mem_free(MEM_OTHER, text);
     if (rc == 0) return true;

@@ -1,7 +1,5 @@
-/* The file `cluster` in the data directory records which cluster this node belongs to. Its lines
- * are:
+/* The state file `cluster` records which cluster this node belongs to. The lines of its body are:
  *
- *   loomcache cluster 2
  *   state started       nothing, accepted, formed, joined or started (bootstrap.c), or alone
  *                       (force_new_cluster.c)
  *   id 0123...          the cluster id
@@ -11,9 +9,7 @@
  *   commands json 2     the active epoch of a command plugin (agreement.c)
  *   single 81920        the WAL position up to which the node was standalone; absent if never
  *   lone 3              the node must become the only member of group 3 (force_new_cluster.c)
- *   crc 89abcdef        the CRC32C of all previous lines, in hex
  *
- * The file is replaced atomically, by writing a temporary file and renaming it.
  * Thread: [locked]. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_CLUSTER_FILE_H
 #define PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_CLUSTER_FILE_H

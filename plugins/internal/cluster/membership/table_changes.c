@@ -10,15 +10,11 @@
 #include <stdio.h>
 
 #include "core/base/clock.h"
-#include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "plugins/internal/cluster/membership/scale.h"
-#include "plugins/internal/common/disk.h"
+#include "plugins/internal/common/state_file.h"
 
-#define TABLE_FILE "members"
-#define FILE_MAGIC "LMEM"
-#define TABLE_FILE_BYTES (MEMBERS_BYTES_MAX + 8)
 #define SAVE_EVERY_MS 1000u
 #define SAVE_WAIT_MS 2000u /* The disk may have stalled without anyone having noticed yet. */
 /* Minimum interval for sending the table to one peer. It does not apply during bootstrap. */
@@ -36,24 +32,19 @@ static struct group *membership_group(const struct cluster *c)
 
 void membership_table_read(struct cluster *c)
 {
-    char *at = mem_alloc(MEM_LOG, TABLE_FILE_BYTES);
-    ssize_t bytes =
-        disk_read_file(c->wal_node->disk, c->wal_node->dir, TABLE_FILE, at, TABLE_FILE_BYTES);
-    struct error error;
-    uint32_t crc;
+    const struct wal_node *w = c->wal_node;
+    struct text body;
+    struct error why;
+    int rc = state_file_read(w->disk, w->dir, STATE_FILE_MEMBERS, &body, &why);
 
-    if (bytes > 8) {
-        memcpy(&crc, at + 4, sizeof crc);
-        if (memcmp(at, FILE_MAGIC, 4) != 0 || crc != crc32c(0, at + 8, (size_t)bytes - 8) ||
-            members_decode(slice_of(at + 8, (size_t)bytes - 8), c->members, &error) != 0)
-            LOG_WARN("cluster",
-                     "corrupt membership file %s/" TABLE_FILE
-                     ": the members will be fetched from peers",
-                     c->wal_node->dir);
-        c->membership->reconciler->saved_epoch = c->members->epoch;
-        c->groups->record.secured_id = settings_record_id(&c->members->record);
-    }
-    mem_free(MEM_LOG, at);
+    if (rc == 0 && (rc = members_decode(text_bytes(&body), c->members, &why)) == LOOM_E_CORRUPT)
+        state_file_corrupt(w->dir, STATE_FILE_MEMBERS, "the table is invalid", &why);
+    text_free(&body);
+    /* The file is only a copy, so the node can start without it. */
+    if (rc < 0) LOG_ERROR("cluster", "%s", why.text);
+    if (rc != 0) return;
+    c->membership->reconciler->saved_epoch = c->members->epoch;
+    c->groups->record.secured_id = settings_record_id(&c->members->record);
 }
 
 /* notify_members_changed() passes a description of the members to the members_changed callback,
@@ -75,13 +66,13 @@ static void notify_members_changed(const struct cluster *c)
     }
 }
 
-static int write_table_file(const struct cluster *c, const char *at, size_t bytes)
+static int write_table_file(const struct cluster *c, struct loom_slice table)
 {
     const struct wal_node *w = c->wal_node;
 
-    if (c->settings.replace_file == NULL)
-        return disk_replace(w->disk, w->dir, TABLE_FILE, at, bytes, NULL);
-    return c->settings.replace_file(w->dir, TABLE_FILE, at, bytes, SAVE_WAIT_MS);
+    if (c->settings.save_file == NULL)
+        return state_file_write(w->disk, w->dir, STATE_FILE_MEMBERS, table, NULL);
+    return c->settings.save_file(w->dir, STATE_FILE_MEMBERS, table, SAVE_WAIT_MS);
 }
 
 /* A restarted node trusts the file, so a table that may be old is not saved. */
@@ -89,7 +80,6 @@ void membership_table_save(struct cluster *c, uint64_t now_ms)
 {
     struct reconciler *s = c->membership->reconciler;
     uint64_t epoch = membership_table_epoch(c);
-    uint32_t crc;
     size_t n;
     char *at;
     int rc;
@@ -98,24 +88,21 @@ void membership_table_save(struct cluster *c, uint64_t now_ms)
         LOAD_RELAXED(c->groups->record.is_awaited) || LOAD_RELAXED(c->wal_node->disk_stalled))
         return;
     if (bootstrap_state(c) == BOOTSTRAP_FORMED) s->next_save_ms = now_ms + SAVE_EVERY_MS;
-    at = mem_alloc(MEM_LOG, TABLE_FILE_BYTES);
+    at = mem_alloc(MEM_LOG, MEMBERS_BYTES_MAX);
     if (at == NULL) return;
     pthread_mutex_lock(&c->lock);
-    n = members_encode(c->members, at + 8, MEMBERS_BYTES_MAX);
+    n = members_encode(c->members, at, MEMBERS_BYTES_MAX);
     uint64_t record_id = settings_record_id(&c->members->record);
 
     if (c->settings.members_changed != NULL) notify_members_changed(c);
     pthread_mutex_unlock(&c->lock);
-    crc = crc32c(0, at + 8, n);
-    memcpy(at, FILE_MAGIC, 4);
-    memcpy(at + 4, &crc, sizeof crc);
     ASSERT(n > 0);
-    rc = write_table_file(c, at, n + 8);
+    rc = write_table_file(c, slice_of(at, n));
     if (rc == 0) s->saved_epoch = epoch;
     else s->next_save_ms = now_ms + SAVE_EVERY_MS;
     if (rc == 0) STORE_RELEASE(c->groups->record.secured_id, record_id);
     if (rc != 0 && rc != -EBUSY)
-        LOG_WARN("cluster", "cannot write membership file %s/%s: %s", c->wal_node->dir, TABLE_FILE,
+        LOG_WARN("cluster", "cannot write membership file %s/members: %s", c->wal_node->dir,
                  strerror(-rc));
     mem_free(MEM_LOG, at);
 }

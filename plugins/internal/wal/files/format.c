@@ -2,13 +2,13 @@
 #include "plugins/internal/wal/files/format.h"
 
 #include <fnmatch.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
 #include "core/base/pack.h"
+#include "plugins/internal/common/state_file.h"
 #include "plugins/internal/wal/files/segment.h"
 #include "plugins/internal/wal/files/snapshot_private.h"
 
@@ -17,8 +17,6 @@ static const struct file_format {
     uint32_t version;
     size_t header_bytes; /* Size of the binary header, which ends with its CRC. 0 for text. */
 } file_formats[] = {
-    {"node", "loomcache node ", NODE_FILE_VERSION, 0},
-    {"cluster", "loomcache cluster ", CLUSTER_FILE_VERSION, 0},
     {"snapshot-*.manifest", "loomcache snapshot ", SNAPSHOT_VERSION, 0},
     {"snapshot-*.snap", "LOOMSNAP", SNAPSHOT_VERSION, SNAPSHOT_HEAD_BYTES},
     {"????????????????.dat", "LOOM-WAL", SEGMENT_VERSION, SEGMENT_HEADER_BYTES},
@@ -30,15 +28,6 @@ struct format_check {
     struct error *error;
     int rc;
 };
-
-int format_unsupported(const char *name, uint64_t version, uint32_t supported, struct error *error)
-{
-    return error_set(error, LOOM_E_UNSUPPORTED,
-                     "unsupported version: %.280s has format version %" PRIu64
-                     ", but this release reads version %u. Use the %s release that wrote it, "
-                     "and see the guide \"Upgrading\". Nothing was changed",
-                     name, version, supported, version < supported ? "older" : "newer");
-}
 
 /* is_damaged_text() checks the last line of a text file, which has the CRC of all other lines. */
 static bool is_damaged_text(const struct format_check *check, const char *name)
@@ -80,7 +69,7 @@ static int check_format(const struct format_check *check, const struct file_form
     if (is_text ? is_damaged_text(check, name) : is_damaged_header(head, format->header_bytes))
         return 0;
     snprintf(path, sizeof path, "%s/%s", check->dir, name);
-    return format_unsupported(path, version, format->version, check->error);
+    return disk_unsupported_version(path, version, format->version, check->error);
 }
 
 static int check_listed_file(void *arg, const char *name)
@@ -96,7 +85,11 @@ static int check_listed_file(void *arg, const char *name)
 int format_check_directory(struct disk *disk, const char *dir, struct error *error)
 {
     struct format_check check = {.disk = disk, .dir = dir, .error = error};
+    struct error why;
 
+    for (enum state_file file = 0; file < STATE_FILE_COUNT; file++)
+        if (state_file_read(disk, dir, file, NULL, &why) == LOOM_E_UNSUPPORTED)
+            return error_set(error, why.code, "%s", why.text);
     disk->ops->list(disk, dir, check_listed_file, &check);
     return check.rc;
 }

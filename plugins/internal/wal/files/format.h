@@ -1,5 +1,6 @@
-/* This header lists the format versions of the files in a data directory, and detects files of
- * other versions. Such a file must never be handled as damage, which recovery would skip or remove.
+/* This header lists the format versions of the WAL and the snapshots, and detects files of other
+ * versions in a data directory, including its state files (plugins/internal/common/state_file.h).
+ * Such a file must never be handled as damage, which recovery would skip or remove.
  *
  * Every version of a format keeps the mark at the start of the file, the version after it, and the
  * checksum that covers both. An intact file of any release can thus be told from a damaged one. The
@@ -15,15 +16,11 @@
 
 #define SEGMENT_VERSION 3u
 #define SNAPSHOT_VERSION 3u /* The version of the manifest and of the group files. */
-#define CLUSTER_FILE_VERSION 2u
-#define NODE_FILE_VERSION 2u /* It also covers the small files that are not listed here. */
 
 /* format_check_directory() returns LOOM_E_UNSUPPORTED if a file in `dir` is intact and has another
  * version. Call it before the directory is locked or changed. It only reads, and ignores files that
  * are missing, unreadable or damaged, because their readers report that.
  * Cost: one small read for each file. */
 int format_check_directory(struct disk *disk, const char *dir, struct error *error);
-/* format_unsupported() sets the error for the file `name`, and returns LOOM_E_UNSUPPORTED. */
-int format_unsupported(const char *name, uint64_t version, uint32_t supported, struct error *error);
 
 #endif

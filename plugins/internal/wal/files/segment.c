@@ -116,7 +116,7 @@ int segment_open(struct disk *disk, const char *dir, uint64_t number, enum disk_
                        "verify`, and restore this file from a backup",
                        path, fault);
     } else if (raw.version != SEGMENT_VERSION) {
-        rc = format_unsupported(path, raw.version, SEGMENT_VERSION, error);
+        rc = disk_unsupported_version(path, raw.version, SEGMENT_VERSION, error);
     }
     if (rc != 0) {
         disk->ops->close(disk, fd);

@@ -291,7 +291,7 @@ static void take_all(struct cursor *c, struct manifest *manifest, uint64_t seque
     uint64_t version = take_u64(c, first_words, UINT32_MAX);
 
     if (c->rc == 0 && version != SNAPSHOT_VERSION)
-        c->rc = format_unsupported(c->name, version, SNAPSHOT_VERSION, c->error);
+        c->rc = disk_unsupported_version(c->name, version, SNAPSHOT_VERSION, c->error);
     expect_word(c, "\n");
     cut->sequence = take_u64(c, "sequence ", UINT64_MAX);
     if (cut->sequence != sequence) parse_error(c, "the sequence number differs from the file name");

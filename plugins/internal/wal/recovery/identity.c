@@ -1,54 +1,39 @@
 /* This file reads and creates the file `node`, which identifies the owner of the data directory.
- * The file is written once and has these lines:
- *   loomcache node 2
+ * This state file is written once, and its body has these lines:
  *   uuid 0123...            generated with the data directory and repeated in each WAL segment
  *   groups 16
- *   name loomcache-node-0
- *   crc 89abcdef            the CRC32C of all previous lines, in hex */
-#include <errno.h>
+ *   name loomcache-node-0 */
 #include <stdio.h>
 #include <string.h>
 
-#include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/random.h"
+#include "plugins/internal/common/state_file.h"
 #include "plugins/internal/wal/files/segment.h"
 #include "plugins/internal/wal/recovery/identity.h"
 #include "plugins/internal/wal/recovery/regroup.h"
 #include "plugins/internal/wal/recovery/set_aside.h"
 #include "plugins/internal/wal/recovery/unusable_snapshots.h"
 
-#define FILE_NAME "node"
-#define FILE_BYTES 1024
+#define BODY_BYTES 512
 #define PATH_BYTES 4096
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-static int identity_parse(struct wal_node *w, const char *path, char *text, struct error *error)
+static int identity_parse(struct wal_node *w, const char *text, struct error *error)
 {
-    char uuid[33] = "", name[256] = "", *crc_line = strstr(text, "\ncrc ");
-    unsigned groups = 0, version = 0, crc = 0;
+    char uuid[33] = "", name[256] = "";
+    unsigned groups = 0;
 
-    if (crc_line != NULL) sscanf(crc_line, "\ncrc %8x", &crc);
-    if (crc_line == NULL || crc != crc32c(0, text, (size_t)(crc_line + 1 - text)))
-        return error_set(error, LOOM_E_CORRUPT,
-                         "corrupt node file %s: offset 0: CRC mismatch. Restore the file from a "
-                         "copy of this data directory, or restore the directory from a backup",
-                         path);
-    bool has_unknown_format =
-        sscanf(text, "loomcache node %u\nuuid %32s\ngroups %u\nname %255[^\n]", &version, uuid,
-               &groups, name) < 3 ||
-        version != NODE_FILE_VERSION;
-
-    if (has_unknown_format || !id_parse(uuid, w->uuid) || !group_count_is_valid(groups))
-        return error_set(error, LOOM_E_CORRUPT,
-                         "invalid node file %s: offset 0: unknown format or invalid values", path);
+    if (sscanf(text, "uuid %32s\ngroups %u\nname %255[^\n]", uuid, &groups, name) < 2 ||
+        !id_parse(uuid, w->uuid) || !group_count_is_valid(groups))
+        return state_file_corrupt(w->dir, STATE_FILE_NODE, "a line is invalid", error);
     if (groups > w->map.n_groups_max)
         return error_set(error, LOOM_E_CONFIG,
                          "too few partitions for %s: the data has %u groups, so storage.partitions "
                          "must be set to at least that. It now allows %u groups",
-                         path, groups, w->map.n_groups_max);
+                         w->dir, groups, w->map.n_groups_max);
     /* One group is the default, so in that case the operator probably configured nothing. */
     if (groups != w->map.n_initial)
         LOG_AT(w->map.n_initial == 1 ? LOOM_LOG_INFO : LOOM_LOG_WARN, "wal",
@@ -68,17 +53,14 @@ static int identity_parse(struct wal_node *w, const char *path, char *text, stru
 
 int identity_write(struct wal_node *w, uint32_t n_groups, struct error *error)
 {
-    char text[FILE_BYTES], uuid[ID_TEXT_BYTES];
-    int n, rc;
+    char text[BODY_BYTES], uuid[ID_TEXT_BYTES];
 
     id_text(w->uuid, uuid);
-    n = snprintf(text, sizeof text, "loomcache node %u\nuuid %s\ngroups %u\nname %.255s\n",
-                 NODE_FILE_VERSION, uuid, n_groups, w->node_id);
-    n += snprintf(text + n, sizeof text - (size_t)n, "crc %08x\n", crc32c(0, text, (size_t)n));
-    rc = disk_replace(w->disk, w->dir, FILE_NAME, text, (size_t)n, NULL);
+    snprintf(text, sizeof text, "uuid %s\ngroups %u\nname %.255s\n", uuid, n_groups, w->node_id);
+    int rc = state_file_write(w->disk, w->dir, STATE_FILE_NODE, slice_of_text(text), NULL);
+
     if (rc == 0) return 0;
-    return error_set(error, LOOM_E_IO, "cannot write node file %s/%s: %s", w->dir, FILE_NAME,
-                     strerror(-rc));
+    return error_set(error, LOOM_E_IO, "cannot write node file %s/node: %s", w->dir, strerror(-rc));
 }
 
 /* ---- a data directory without a node file ---------------------------------------------------- */
@@ -141,7 +123,7 @@ static int groups_of_snapshot(struct wal_node *w, struct error *error)
 
 /* check_no_wal() fails if the directory has WAL segments but no node file. The file must have been
  * lost, and under a new identity the WAL would appear to belong to another node. */
-static int check_no_wal(const struct wal_node *w, struct error *error)
+static int check_no_wal(const struct wal_node *w, const struct error *missing, struct error *error)
 {
     uint64_t *numbers = NULL;
     size_t n = 0;
@@ -149,11 +131,7 @@ static int check_no_wal(const struct wal_node *w, struct error *error)
 
     mem_free(MEM_LOG, numbers);
     if (rc != 0 || n == 0) return rc;
-    return error_set(error, LOOM_E_CORRUPT,
-                     "missing node file %s/" FILE_NAME ": it identifies the owner of the WAL. "
-                     "Restore it from a copy of this data directory, or restore a backup "
-                     "into an empty directory",
-                     w->dir);
+    return error_set(error, missing->code, "%s", missing->text);
 }
 
 /* warn_if_data_in_subdir() is a directory listing callback that warns if a subdirectory contains a
@@ -167,7 +145,7 @@ static int warn_if_data_in_subdir(void *arg, const char *name)
     int fd;
 
     if (strcmp(name, SET_ASIDE_DIR) == 0) return 0;
-    if (snprintf(path, sizeof path, "%s/%s/" FILE_NAME, w->dir, name) >= (int)sizeof path) return 0;
+    if (snprintf(path, sizeof path, "%s/%s/node", w->dir, name) >= (int)sizeof path) return 0;
     fd = w->disk->ops->open(w->disk, path, DISK_READ);
     if (fd < 0) return 0;
     w->disk->ops->close(w->disk, fd);
@@ -180,24 +158,20 @@ static int warn_if_data_in_subdir(void *arg, const char *name)
 
 int identity_open(struct wal_node *w, struct error *error)
 {
-    char path[PATH_BYTES], text[FILE_BYTES + 1];
-    ssize_t bytes = disk_read_file(w->disk, w->dir, FILE_NAME, text, FILE_BYTES);
-    int rc;
+    struct text body;
+    struct error why;
+    int rc = state_file_read(w->disk, w->dir, STATE_FILE_NODE, &body, &why);
 
-    snprintf(path, sizeof path, "%s/%s", w->dir, FILE_NAME);
-    if (bytes == -ENOENT) {
-        rc = check_no_wal(w, error);
+    if (rc == STATE_FILE_MISSING) {
+        rc = check_no_wal(w, &why, error);
         if (rc == 0) rc = groups_of_snapshot(w, error);
         if (rc == 0) random_entropy(w->uuid, sizeof w->uuid);
         if (rc == 0) rc = identity_write(w, w->map.n_initial, error);
         if (rc == 0) w->disk->ops->list(w->disk, w->dir, warn_if_data_in_subdir, w);
-    } else if (bytes < 0) {
-        rc = error_set(error, LOOM_E_IO, "cannot read node file %s: %s", path,
-                       strerror((int)-bytes));
     } else {
-        text[bytes] = '\0';
-        rc = identity_parse(w, path, text, error);
+        rc = rc == 0 ? identity_parse(w, body.at, error) : error_set(error, rc, "%s", why.text);
     }
+    text_free(&body);
     if (rc != 0) return rc;
     memcpy(&w->self, w->uuid, sizeof w->self);
     /* Make the id non-zero, and positive even when it is printed as a signed number. */

@@ -1,13 +1,13 @@
 /* This file rewrites a restored snapshot for this node's groups (regroup.h). */
 #include "plugins/internal/wal/recovery/regroup.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 
 #include "core/base/log.h"
 #include "core/store/extension.h"
+#include "plugins/internal/common/state_file.h"
 #include "plugins/internal/wal/records/checkpoint_record.h"
 #include "plugins/internal/wal/records/missing_type.h"
 #include "plugins/internal/wal/state/node.h"
@@ -24,23 +24,17 @@ struct regrouping {
 int regroup_requested(const struct wal_node *w, uint32_t n_from, struct regroup_request *ret,
                       struct error *error)
 {
-    char text[96] = "";
-    ssize_t bytes = disk_read_file(w->disk, w->dir, REGROUP_FILE, text, sizeof text - 1);
+    struct text body;
+    struct error why;
     unsigned n = 0, evicts = 0;
+    int rc = state_file_read(w->disk, w->dir, STATE_FILE_RESTORE, &body, &why);
 
+    if (rc == 0 &&
+        (sscanf(body.at, REGROUP_FORMAT, &n, &evicts) != 2 || (n != 0 && !group_count_is_valid(n))))
+        rc = state_file_corrupt(w->dir, STATE_FILE_RESTORE, "a line is invalid", &why);
+    text_free(&body);
     *ret = (struct regroup_request){.n_groups = n_from};
-    if (bytes == -ENOENT) return 0;
-    if (bytes < 0)
-        return error_set(error, LOOM_E_IO, "cannot read restore file %s/" REGROUP_FILE ": %s",
-                         w->dir, strerror((int)-bytes));
-    bool is_malformed = sscanf(text, REGROUP_FORMAT, &n, &evicts) != 2;
-    bool has_invalid_groups = n != 0 && !group_count_is_valid(n);
-
-    if (is_malformed || has_invalid_groups)
-        return error_set(error, LOOM_E_CORRUPT,
-                         "invalid restore file %s/" REGROUP_FILE ": expected a number of groups "
-                         "that is a power of two up to %u. Restore the backup again",
-                         w->dir, WAL_NODE_GROUPS_MAX);
+    if (rc < 0) return error_set(error, rc, "%s", why.text);
     if (n != 0) ret->n_groups = n;
     ret->may_evict = evicts != 0;
     return 0;
@@ -184,6 +178,6 @@ void regroup_forget(const struct wal_node *w)
 {
     char path[PATH_MAX];
 
-    snprintf(path, sizeof path, "%s/" REGROUP_FILE, w->dir);
+    snprintf(path, sizeof path, "%s/%s", w->dir, state_file_name(STATE_FILE_RESTORE));
     (void)w->disk->ops->unlink(w->disk, path);
 }

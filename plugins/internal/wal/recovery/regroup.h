@@ -3,9 +3,8 @@
  * number of groups, or other unsharded databases. A group's file is later sent to other members as
  * it is, so loading the keys into the right partitions would not be enough.
  *
- * `loomctl restore` passes its options --groups and --evict in the file `restore`:
+ * `loomctl restore` passes its options --groups and --evict in the state file `restore`:
  *
- *   loomcache restore 1
  *   groups 16              0 means as many as the backup has
  *   evict 0                1 allows the node to evict the keys that do not fit (fit.h)
  *
@@ -15,8 +14,7 @@
 
 #include "plugins/internal/wal/wal_node.h"
 
-#define REGROUP_FILE "restore"
-#define REGROUP_FORMAT "loomcache restore 1\ngroups %u\nevict %u\n"
+#define REGROUP_FORMAT "groups %u\nevict %u\n"
 
 static inline bool group_count_is_valid(uint32_t n)
 {
@@ -29,7 +27,7 @@ struct regroup_request {
 };
 
 /* regroup_requested() reads the request. Without one, *ret asks for all keys in n_from groups.
- * Errors: LOOM_E_CORRUPT, LOOM_E_IO. */
+ * Errors: those of state_file_read(). */
 int regroup_requested(const struct wal_node *w, uint32_t n_from, struct regroup_request *ret,
                       struct error *error);
 /* regroup() replaces the n_found snapshots in `found` with a copy of the first, which has n_from

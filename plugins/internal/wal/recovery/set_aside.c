@@ -6,8 +6,9 @@
 #include <string.h>
 
 #include "core/base/log.h"
+#include "plugins/internal/common/state_file.h"
 
-#define REQUEST_FILE "set-aside-requested"
+#define REQUEST_FILE state_file_name(STATE_FILE_SET_ASIDE)
 #define PATH_BYTES 4096
 
 struct move {
@@ -76,18 +77,20 @@ int set_aside_request(const struct wal_node *w, struct error *error)
 {
     int rc = visit_files(w, true, delete_file);
 
-    if (rc == 0) rc = disk_replace(w->disk, w->dir, REQUEST_FILE, "1\n", 2, NULL);
+    if (rc == 0)
+        rc = state_file_write(w->disk, w->dir, STATE_FILE_SET_ASIDE, slice_of("", 0), NULL);
     return rc == 0 ? 0 : set_aside_failed(w, rc, error);
 }
 
 int set_aside_if_requested(const struct wal_node *w, struct error *error)
 {
-    char path[PATH_BYTES], version;
-    ssize_t bytes = disk_read_file(w->disk, w->dir, REQUEST_FILE, &version, 1);
+    char path[PATH_BYTES];
+    struct error why;
+    int rc = state_file_read(w->disk, w->dir, STATE_FILE_SET_ASIDE, NULL, &why);
 
-    if (bytes == -ENOENT) return 0;
-    int rc = bytes < 0 ? (int)bytes : visit_files(w, false, move_file);
-
+    if (rc == STATE_FILE_MISSING) return 0;
+    if (rc != 0 && rc != LOOM_E_CORRUPT) return error_set(error, rc, "%s", why.text);
+    rc = visit_files(w, false, move_file);
     if (rc == 0) rc = join_path(path, w->dir, REQUEST_FILE);
     if (rc == 0) rc = w->disk->ops->unlink(w->disk, path);
     if (rc == 0) rc = w->disk->ops->sync_dir(w->disk, w->dir);

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "plugins/internal/cluster/raft/raft.h"
+#include "plugins/internal/common/state_file.h"
 #include "plugins/internal/wal/files/segment.h"
 #include "plugins/internal/wal/files/snapshot.h"
 #include "plugins/internal/wal/records/log_entry.h"
@@ -88,7 +89,7 @@ static const char *make_log(void)
     }
     positions[N_FRAMES] = wal_position(log);
     wal_close(log);
-    scratch_text("data/node", "whose log this is");
+    cr_assert_eq(state_file_write(disk_real(), dir, STATE_FILE_NODE, slice_of_text("whose log this is"), NULL), 0);
     return dir;
 }
 

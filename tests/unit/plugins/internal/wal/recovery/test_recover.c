@@ -211,7 +211,7 @@ Test(recover, a_damaged_node_file_is_reported)
     for (size_t i = 0; i + 1 < bytes; i++) {
         at[i] ^= 1;
         cr_assert_eq(wal_node_kit_start(&kit), LOOM_E_CORRUPT, "byte %zu of %zu", i, bytes);
-        cr_assert(strstr(kit.error.text, "/node: offset 0") != NULL, "%s", kit.error.text);
+        cr_assert(strstr(kit.error.text, "/node: the checksum does not match") != NULL, "%s", kit.error.text);
         at[i] ^= 1;
     }
     cr_assert_eq(wal_node_kit_start(&kit), 0, "%s", kit.error.text);
