@@ -3,7 +3,8 @@
  *
  * A message is delivered at most once. Messages of one topic on one link arrive in order. A node
  * that has no link to the sender does not receive the message. The function table is
- * server->broadcast, and may be used only if server->cluster is not NULL.
+ * server->broadcast, and may be used only if server->cluster is not NULL. The topics are numbered
+ * in plugins/internal/common/peer_messages.h.
  *
  * Thread: any, unless a function is marked otherwise. */
 #ifndef CORE_COMMAND_BROADCAST_H
@@ -19,22 +20,6 @@ struct metadata;
 struct module;
 struct partition;
 struct survey;
-
-enum broadcast_topic {
-    BROADCAST_MESSAGE,
-    BROADCAST_SCRIPT,
-    BROADCAST_EVENTS,
-    BROADCAST_TRACKING,
-    BROADCAST_WAIT,
-    BROADCAST_SUBSCRIBER_COUNTS,
-    BROADCAST_USERS,
-    BROADCAST_SLOW, /* A leader is executing a slow command. */
-    BROADCAST_MONITOR,
-    BROADCAST_ESTIMATES, /* A leader describes the miss ratios of its groups. */
-    BROADCAST_SURVEY,
-    BROADCAST_SETTINGS,
-    BROADCAST_TOPICS
-};
 
 /* This struct describes another node of the cluster. */
 struct broadcast_node {
@@ -55,21 +40,21 @@ struct broadcast_ops {
     /* listen() registers on_message() for a topic. The callback runs on the cluster's thread, and
      * the payload is valid only during the call. If it returns an error, the link is closed. Call
      * listen() only during startup. */
-    void (*listen)(struct cluster *cluster, enum broadcast_topic topic,
+    void (*listen)(struct cluster *cluster, uint32_t topic,
                    int (*on_message)(void *arg, struct loom_slice payload), void *arg);
     /* to_all() sends one message, which is the concatenation of `parts`, to all other nodes. It
      * returns the number of nodes for which the message was dropped. A link drops messages when its
      * send buffer is above the watermark, because the remaining space is reserved for Raft. */
-    uint32_t (*to_all)(struct cluster *cluster, enum broadcast_topic topic,
-                       const struct loom_slice *parts, size_t n_parts);
+    uint32_t (*to_all)(struct cluster *cluster, uint32_t topic, const struct loom_slice *parts,
+                       size_t n_parts);
     /* to_one() sends such a message to the node `id`. It returns false if the message was
      * dropped. */
-    bool (*to_one)(struct cluster *cluster, uint64_t id, enum broadcast_topic topic,
+    bool (*to_one)(struct cluster *cluster, uint64_t id, uint32_t topic,
                    const struct loom_slice *parts, size_t n_parts);
     /* relay() sends such a message to the nodes that are not members of the partition's Raft group.
      * It has an effect only on the leader of that group, and may be called only for a committed
      * change of the group. */
-    void (*relay)(struct cluster *cluster, const struct partition *p, enum broadcast_topic topic,
+    void (*relay)(struct cluster *cluster, const struct partition *p, uint32_t topic,
                   const struct loom_slice *parts, size_t n_parts);
     /* is_formed() returns true if the cluster has formed. Until then, no message is sent. */
     bool (*is_formed)(const struct cluster *cluster);

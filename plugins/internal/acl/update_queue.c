@@ -16,6 +16,7 @@
 #include "core/base/pack.h"
 #include "core/server/conn_requests.h"
 #include "plugins/internal/acl/acl.h"
+#include "plugins/internal/common/peer_messages.h"
 
 #define UPDATES_MAX 1024u
 #define STEP_MS 20u

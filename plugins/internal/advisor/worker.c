@@ -8,6 +8,7 @@
 #include "core/store/extension.h"
 #include "plugins/internal/advisor/evidence.h"
 #include "plugins/internal/advisor/options.h"
+#include "plugins/internal/common/peer_messages.h"
 
 static const struct plugin *policy_in_use(const struct server *server)
 {

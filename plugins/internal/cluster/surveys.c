@@ -13,7 +13,6 @@
 #define SURVEY_POLL_MAX_MS 50u
 #define MODULE_NAME_BYTES 64u
 
-enum { SURVEY_QUESTION = 1, SURVEY_ANSWER };
 /* The first three outcomes are sent between nodes. */
 enum outcome { ANSWERED, UNSUPPORTED, FAILED, UNREACHABLE, AWAITED, JOINING, DISCONNECTED };
 static const char *const failures[] = {NULL,      "unsupported", "failed",      "unreachable",

@@ -2,6 +2,7 @@
 #include "core/command/call.h"
 #include "core/server/cmd_defs.h"
 #include "plugins/common/glob.h"
+#include "plugins/internal/common/peer_messages.h"
 #include "plugins/internal/pubsub/pubsub.h"
 
 #define HEAD_BYTES 3u

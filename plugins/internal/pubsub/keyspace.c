@@ -4,12 +4,12 @@
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 #include "core/base/pack.h"
+#include "plugins/internal/common/peer_messages.h"
 #include "plugins/internal/pubsub/broker.h"
 #include "plugins/internal/sources/api.h"
 
 #define CHANNEL_HEAD_BYTES 24u /* Space for the longest channel prefix, "__keyspace@15__:". */
 
-enum { KEYSPACE_APPLIED = 1, KEYSPACE_MISSED };
 enum { ON_KEYSPACE = 1 << 16, ON_KEYEVENT = 1 << 17 };
 #define CLASSES_ALL (0xff | EVENT_EXPIRED | EVENT_EVICTED)
 

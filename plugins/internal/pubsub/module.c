@@ -2,6 +2,7 @@
 #include "core/server/module.h"
 
 #include "core/base/clock.h"
+#include "plugins/internal/common/peer_messages.h"
 #include "plugins/internal/pubsub/api.h"
 #include "plugins/internal/pubsub/keyspace.h"
 #include "plugins/internal/pubsub/outbox.h"

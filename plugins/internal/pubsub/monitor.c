@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "core/server/cmd_defs.h"
+#include "plugins/internal/common/peer_messages.h"
 #include "plugins/internal/pubsub/outbox.h"
 #include "plugins/internal/pubsub/pubsub.h"
 

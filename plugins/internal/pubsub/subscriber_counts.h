@@ -8,31 +8,25 @@
  * resynchronization round. The sender then broadcasts all its counts again, a limited number per
  * tick (anti-entropy; Demers et al., 1987). The counts of a node that stops sending are discarded.
  *
- *   BROADCAST_SUBSCRIBER_COUNTS   u8 enum counts_frame | u64 id of the sender | payload for that
- *   frame type
+ *   BROADCAST_SUBSCRIBER_COUNTS  u8 enum counts_frame | u64 id of the sender, then:
+ *     COUNT            u8 topic_kind | u32 subscriptions | name
+ *     DIGEST           u64 digest. It also ends a round, and removes the counts not sent in it.
+ *     RESYNC           nothing. It requests a resynchronization round.
+ *     ROUND            nothing. It begins such a round.
+ *     IOREDIS_CLUSTER  u8 topic_kind | name. It follows the count of a topic that has
+ *                      has_ioredis_cluster.
  *
  * Thread: any. The broker's lock protects all state, and each function takes it itself. */
 #ifndef PLUGINS_INTERNAL_PUBSUB_SUBSCRIBER_COUNTS_H
 #define PLUGINS_INTERNAL_PUBSUB_SUBSCRIBER_COUNTS_H
 
 #include "core/command/broadcast.h"
+#include "plugins/internal/common/peer_messages.h"
 #include "plugins/internal/pubsub/broker.h"
 
 /* Time without frames from a node after which its counts are discarded. */
 #define COUNTS_EXPIRY_MS 3000u
 #define COUNTS_FLOOD_CHANGES 4096u /* More changes than this in one tick are a flood. */
-
-enum counts_frame {
-    COUNTS_FRAME_COUNT, /* The payload is: u8 topic_kind | u32 subscriptions | name. */
-    /* The payload is a u64 digest. It also ends a round: counts not sent since the round began are
-     * removed. */
-    COUNTS_FRAME_DIGEST,
-    COUNTS_FRAME_RESYNC, /* Requests a resynchronization round. */
-    COUNTS_FRAME_ROUND,  /* Begins a resynchronization round. */
-    /* Follows the count of a topic that has has_ioredis_cluster. The payload is: u8 topic_kind |
-     * name. */
-    COUNTS_FRAME_IOREDIS_CLUSTER
-};
 
 TAILQ_HEAD(remote_count_list, remote_count);
 

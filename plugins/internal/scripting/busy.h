@@ -9,13 +9,13 @@
 #define PLUGINS_INTERNAL_SCRIPTING_BUSY_H
 
 #include "core/server/server.h"
+#include "plugins/internal/common/peer_messages.h"
 
-/* The first byte of a BROADCAST_SCRIPT message. */
-enum script_message {
-    SCRIPT_MESSAGE_FLUSH = 'F',   /* Empty the local script cache. */
-    SCRIPT_MESSAGE_RUNNING = 'R', /* u64 node | u64 newest unit id | u8 kinds | u8 killable kinds */
-    SCRIPT_MESSAGE_KILL = 'K'     /* u64 newest unit id | u8 kinds */
-};
+/* A BROADCAST_SCRIPT message is one of these:
+ *
+ *   u8 SCRIPT_MESSAGE_FLUSH                                   Empty the local script cache.
+ *   u8 SCRIPT_MESSAGE_RUNNING | u64 node | u64 newest unit id | u8 kinds | u8 killable kinds
+ *   u8 SCRIPT_MESSAGE_KILL | u64 newest unit id | u8 kinds */
 
 /* busy_announce() sends the state of this node's slow scripts to the other nodes. */
 void busy_announce(struct server *server);

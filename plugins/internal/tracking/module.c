@@ -2,6 +2,7 @@
 #include "core/server/module.h"
 
 #include "core/server/sizing.h"
+#include "plugins/internal/common/peer_messages.h"
 #include "plugins/internal/tracking/tracking.h"
 
 #define TICK_MS 50u

@@ -19,13 +19,13 @@
  * ACKs for a quarter longer than the lease. */
 #include "core/base/pack.h"
 #include "core/server/conn_requests.h"
+#include "plugins/internal/common/peer_messages.h"
 #include "plugins/internal/tracking/tracking.h"
 
 #define HEAD_BYTES 48u
 #define ASKS_PER_LEASE 8u
 #define LEASE_MAX_MS 60000u
 
-enum { NODES_ASK = 1, NODES_ANSWER, NODES_CHANGE, NODES_ACK };
 enum { SCOPE_KEY, SCOPE_ALL, SCOPE_READ };
 
 static uint64_t with_margin(uint64_t lease_ms) { return lease_ms + lease_ms / 4; }

@@ -22,16 +22,6 @@
 /* Of this number of voters, one that is down or stopping is suspended (rule 11 in README.md). */
 #define CACHE_SUSPEND_AT_VOTERS 4u
 
-/* The first byte of a LINK_GOSSIP message is one of these types. Unknown types are ignored. */
-enum cache_message_type {
-    CACHE_HEARTBEAT = 1,
-    CACHE_GRANTS,
-    CACHE_GET_TABLE,
-    CACHE_TABLE,
-    CACHE_GET_METADATA,
-    CACHE_METADATA
-};
-
 /* ---- the table ------------------------------------------------------------------------------- */
 
 /* The term identifies one coordinator, and the serial counts its changes. */

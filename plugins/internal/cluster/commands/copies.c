@@ -6,8 +6,6 @@
 #include "plugins/internal/cluster/transport/peer.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
-enum { COPIES_QUERY = 1, COPIES_REPLY };
-
 static struct copies *copies_of(const struct server *server)
 {
     return &clustering_of(server)->copies;

@@ -26,9 +26,6 @@
 #include "core/base/pack.h"
 #include "plugins/internal/cluster/group/read_ticket.h"
 
-/* The first byte of a LINK_READ frame. */
-enum { READ_ASK = 1, READ_INDEX = 2, READ_COMMIT = 3 };
-
 struct cluster;
 struct group;
 struct peer;

@@ -31,9 +31,6 @@
 #include "plugins/internal/cluster/group/member.h"
 #include "plugins/internal/wal/write/group.h"
 
-#define PING 1u
-#define PONG 2u
-
 /* Time to wait for the first peers before the other peers are queried too. */
 #define OTHERS_MS 3u
 
@@ -313,7 +310,7 @@ static void round_ping(struct cluster *c, peer_set peers)
     char at[9 + WAL_NODE_GROUPS_MAX * 10];
     struct pack p = pack_into(at, sizeof at);
 
-    pack_u8(&p, PING);
+    pack_u8(&p, ECHO_PING);
     pack_u64(&p, rounds->current);
     DATA_GROUPS_EACH (i, c->wal_node) {
         if (!group_set_has(&rounds->asked, i)) continue;
@@ -400,7 +397,7 @@ static void answer_ping(struct cluster *c, struct peer *peer, uint64_t round, st
     char at[9 + WAL_NODE_GROUPS_MAX * 2];
     struct pack p = pack_into(at, sizeof at);
 
-    pack_u8(&p, PONG);
+    pack_u8(&p, ECHO_PONG);
     pack_u64(&p, round);
     while (unpack_left(u) >= 10 && p.at < p.end) {
         uint16_t i = unpack_u16(u);
@@ -420,10 +417,10 @@ int reads_receive(struct cluster *c, struct peer *peer, struct loom_slice payloa
     uint8_t kind = unpack_u8(&u);
     uint64_t round = unpack_u64(&u);
 
-    if (u.bad || (kind != PING && kind != PONG))
+    if (u.bad || (kind != ECHO_PING && kind != ECHO_PONG))
         return error_set(error, LOOM_E_INVALID, "invalid ReadIndex round message of %zu bytes",
                          payload.len);
-    if (kind == PING) {
+    if (kind == ECHO_PING) {
         answer_ping(c, peer, round, &u);
         return 0;
     }

@@ -49,16 +49,6 @@ const struct cluster_target *targets_first_absent(const struct cluster *c, const
 
 /* ---- bootstrap.c, join.c --------------------------------------------------------------------- */
 
-/* The first byte of a LINK_BOOTSTRAP message gives its type. */
-enum bootstrap_message {
-    BOOTSTRAP_MSG_PROOF = 1,
-    BOOTSTRAP_MSG_JOIN_REFUSED = 3,
-    BOOTSTRAP_MSG_LOG_STATE,
-    BOOTSTRAP_MSG_LOG_LOST,
-    BOOTSTRAP_MSG_RELEASE_VOTE,
-    BOOTSTRAP_MSG_ASK_ADDRESS,
-    BOOTSTRAP_MSG_ADDRESS
-};
 /* bootstrap_tick() advances the bootstrap state machine (bootstrap.c). */
 void bootstrap_tick(struct cluster *c, uint64_t now_ms);
 /* bootstrap_vote_seen() handles the vote in a peer's gossip. If the peer voted for a cluster id

@@ -28,21 +28,6 @@
 #define RECONCILE_FRESH_MS 5000u /* A report older than this is ignored. */
 #define RECONCILE_MEMBERS_MAX CLUSTER_GROUP_MEMBERS_MAX
 
-enum reconciler_kind {
-    RECONCILE_PROPOSE = 1,
-    RECONCILE_REPORT,
-    RECONCILE_QUERY_MEMBER,
-    RECONCILE_NOT_MEMBER,
-    RECONCILE_TRANSFER,
-    RECONCILE_HOLD,
-    RECONCILE_DRAIN,
-    RECONCILE_REBALANCE,
-    RECONCILE_LOG_ENDS,
-    RECONCILE_BARRIER,
-    RECONCILE_BARRIER_REPLY,
-    RECONCILE_LEVELS
-};
-
 /* The latest status that a leader reported for its group. */
 struct report {
     uint64_t received_ms; /* Time when the report was received, or 0 if there is none. */

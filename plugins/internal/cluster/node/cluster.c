@@ -260,7 +260,7 @@ void cluster_done(void *arg, struct request *request)
 
 /* ---- broadcasts ------------------------------------------------------------------------------ */
 
-void cluster_listen(struct cluster *c, enum broadcast_topic topic,
+void cluster_listen(struct cluster *c, uint32_t topic,
                     int (*receive)(void *arg, struct loom_slice payload), void *arg)
 {
     c->node->listeners[topic] = (struct broadcast_listener){receive, arg};
@@ -268,13 +268,13 @@ void cluster_listen(struct cluster *c, enum broadcast_topic topic,
 
 /* One script can produce any number of MONITOR lines. They may fill only a part of the queue, so
  * that they do not displace published messages, invalidations and forwarded commands. */
-static bool may_queue(const struct peer *peer, enum broadcast_topic topic)
+static bool may_queue(const struct peer *peer, uint32_t topic)
 {
     return topic == BROADCAST_MONITOR ? !link_out_half_full(peer->out) : !link_out_full(peer->out);
 }
 
-bool cluster_send(struct cluster *c, uint64_t id, enum broadcast_topic topic,
-                  const struct loom_slice *parts, size_t n_parts)
+bool cluster_send(struct cluster *c, uint64_t id, uint32_t topic, const struct loom_slice *parts,
+                  size_t n_parts)
 {
     struct peer *peer = peer_of_id(c, id);
     bool sent =
@@ -299,7 +299,7 @@ static bool is_member(const struct group *group, uint64_t id)
     return false;
 }
 
-void cluster_relay(struct cluster *c, const struct partition *p, enum broadcast_topic topic,
+void cluster_relay(struct cluster *c, const struct partition *p, uint32_t topic,
                    const struct loom_slice *parts, size_t n_parts)
 {
     if (!cluster_leads(c, p)) return;

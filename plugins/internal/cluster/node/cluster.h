@@ -72,11 +72,11 @@ void cluster_done(void *cluster, struct request *request);
  * A broadcast is a LINK_BROADCAST frame. The frame's channel
  * identifies the topic, and the module defines the payload. Each function is documented at the
  * corresponding member of struct broadcast_ops. */
-void cluster_listen(struct cluster *cluster, enum broadcast_topic topic,
+void cluster_listen(struct cluster *cluster, uint32_t topic,
                     int (*receive)(void *arg, struct loom_slice payload), void *arg);
-bool cluster_send(struct cluster *cluster, uint64_t id, enum broadcast_topic topic,
+bool cluster_send(struct cluster *cluster, uint64_t id, uint32_t topic,
                   const struct loom_slice *parts, size_t n_parts);
-void cluster_relay(struct cluster *cluster, const struct partition *p, enum broadcast_topic topic,
+void cluster_relay(struct cluster *cluster, const struct partition *p, uint32_t topic,
                    const struct loom_slice *parts, size_t n_parts);
 /* cluster_receive_broadcast() passes a LINK_BROADCAST frame to the listener of its topic. */
 int cluster_receive_broadcast(struct cluster *c, uint16_t channel, struct loom_slice payload,

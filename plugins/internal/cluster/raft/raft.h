@@ -23,6 +23,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_RAFT_RAFT_H
 #define PLUGINS_INTERNAL_CLUSTER_RAFT_RAFT_H
 
+#include "plugins/internal/common/peer_messages.h"
 #include "plugins/internal/wal/records/raft_config.h"
 
 #define RAFT_ENTRIES_MAX 4096u /* Maximum number of entries in one call or message. */
@@ -69,19 +70,6 @@ struct raft_boot {
  * raft_message.peer is the receiver of an outgoing message or the sender of an incoming message.
  * The sender is the authenticated peer of the link and is never taken from the message bytes. Flags
  * are 0 or 1. */
-enum raft_message_kind {
-    /* AppendEntries: the entries after (prev_index, prev_term), or a heartbeat. */
-    RAFT_APPEND = 1,
-    RAFT_APPEND_RESULT,
-    RAFT_VOTE,
-    RAFT_VOTE_RESULT,
-    /* InstallSnapshot: the follower needs the leader's snapshot. The engine repeats this message
-     * for as long as that is true. The file itself is transferred separately and only once. See
-     * raft_install(). */
-    RAFT_INSTALL,
-    /* TimeoutNow: the leader instructs the receiver to start an election immediately. */
-    RAFT_TIMEOUT_NOW
-};
 struct raft_message {
     enum raft_message_kind kind;
     uint64_t peer, term;

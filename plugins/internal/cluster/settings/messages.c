@@ -13,16 +13,13 @@
 #include "core/base/clock.h"
 #include "plugins/internal/cluster/settings/protocol.h"
 
-#define MESSAGE_FORMAT 3u
 /* A proposal is repeated until its change ends, so it must not take effect much later. */
 #define PROPOSAL_MS 1000u
 
-enum message_kind { MESSAGE_QUESTION, MESSAGE_ANSWER, MESSAGE_PROPOSAL };
-
-static void send_message(struct settings_protocol *p, uint64_t to, enum message_kind kind,
+static void send_message(struct settings_protocol *p, uint64_t to, enum settings_message kind,
                          struct loom_slice first, struct loom_slice second)
 {
-    char head[10] = {MESSAGE_FORMAT, (char)kind};
+    char head[10] = {SETTINGS_MSG_FORMAT, (char)kind};
     const struct loom_slice parts[] = {slice_of(head, sizeof head), first, second};
     struct text own = {0};
 
@@ -39,12 +36,12 @@ static void send_message(struct settings_protocol *p, uint64_t to, enum message_
 void settings_ask(struct settings_protocol *p, uint64_t id, struct loom_slice record,
                   const char *client)
 {
-    send_message(p, id, MESSAGE_QUESTION, slice_of(client, strlen(client) + 1), record);
+    send_message(p, id, SETTINGS_MSG_QUESTION, slice_of(client, strlen(client) + 1), record);
 }
 
 void settings_propose(struct settings_protocol *p, uint64_t leader, struct loom_slice record)
 {
-    send_message(p, leader, MESSAGE_PROPOSAL, record, slice_of("", 0));
+    send_message(p, leader, SETTINGS_MSG_PROPOSAL, record, slice_of("", 0));
 }
 
 /* lock_peer() takes the lock. It returns NULL instead if the node has never connected. */
@@ -87,7 +84,7 @@ static void answer_and_unlock(struct settings_protocol *p, const struct settings
     pack_u64(&out, p->substituted_version);
     pack_bytes(&out, peer->own_refusal, strlen(peer->own_refusal));
     pthread_mutex_unlock(&p->lock);
-    send_message(p, to, MESSAGE_ANSWER, packed(&out), slice_of("", 0));
+    send_message(p, to, SETTINGS_MSG_ANSWER, packed(&out), slice_of("", 0));
 }
 
 void settings_answer(struct settings_protocol *p, uint64_t id)
@@ -163,14 +160,14 @@ int settings_receive(void *protocol, struct loom_slice payload)
     struct settings_protocol *p = protocol;
     struct unpack u = unpack_of(payload);
 
-    if (unpack_u8(&u) != MESSAGE_FORMAT) return 0;
+    if (unpack_u8(&u) != SETTINGS_MSG_FORMAT) return 0;
     uint8_t kind = unpack_u8(&u);
     uint64_t sender = unpack_u64(&u);
 
     if (u.bad) return LOOM_E_INVALID;
-    if (kind == MESSAGE_QUESTION) return receive_question(p, sender, unpack_rest(&u));
-    if (kind == MESSAGE_ANSWER) return receive_answer(p, sender, &u);
-    return kind == MESSAGE_PROPOSAL ? receive_proposal(p->cluster, unpack_rest(&u)) : 0;
+    if (kind == SETTINGS_MSG_QUESTION) return receive_question(p, sender, unpack_rest(&u));
+    if (kind == SETTINGS_MSG_ANSWER) return receive_answer(p, sender, &u);
+    return kind == SETTINGS_MSG_PROPOSAL ? receive_proposal(p->cluster, unpack_rest(&u)) : 0;
 }
 
 static void answer_question(struct settings_protocol *p, uint64_t sender,

@@ -52,16 +52,6 @@
 #define PART_START "transfer-g"
 #define PART_END ".part"
 
-enum install_kind {
-    INSTALL_BEGIN = 1,
-    INSTALL_CHUNK,
-    INSTALL_END,
-    INSTALL_RESUME,
-    INSTALL_ACK,
-    INSTALL_REFUSE,
-    INSTALL_VERIFIED,
-    INSTALL_INSTALLED
-};
 enum install_refusal { /* The reasons for refusing a snapshot. */
                        /* The receiver is busy, for example with another snapshot. */
                        INSTALL_LATER = 1,

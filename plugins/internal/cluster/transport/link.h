@@ -21,6 +21,7 @@
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
+#include "plugins/internal/common/peer_messages.h"
 
 #define LINK_CHUNK_BYTES (64u << 10)
 #define LINK_MESSAGE_MAX (1100u << 20) /* This fits the largest Raft log entry with its header. */
@@ -50,25 +51,8 @@
 #define LINK_CHANNEL_REPLY 600u     /* Replies to forwarded commands. Add the group index. */
 #define LINK_CHANNEL_BULK 900u      /* Snapshots. They are sent only when nothing else is queued. */
 
-/* These are the message kinds. message.h describes their meanings and payloads. A new kind needs a
- * new protocol version, which peers negotiate in the hello message. */
-enum link_kind {
-    LINK_HELLO = 1,
-    LINK_RAFT = 2,
-    LINK_ECHO = 3,
-    LINK_FORWARD = 4,
-    LINK_REPLY = 5,
-    LINK_GOSSIP = 6,
-    LINK_BOOTSTRAP = 7,
-    LINK_JOIN = 8,
-    LINK_MEMBERS = 9,
-    LINK_RECONCILE = 10,
-    LINK_SNAPSHOT = 11,
-    LINK_READ = 12,
-    LINK_TIME = 13,
-    LINK_BROADCAST = 14,
-    LINK_KINDS
-};
+LOOM_STATIC_ASSERT(LINK_CHANNEL_BROADCAST + BROADCAST_TOPICS <= LINK_CHANNEL_GROUP,
+                   "no channel is left for the topic: add a subtype to another topic instead");
 
 /* ---- sending --------------------------------------------------------------------------------- */
 

@@ -224,8 +224,8 @@ void peers_count_disk_faults(struct cluster *c)
 
 /* ---- broadcasts ------------------------------------------------------------------------------ */
 
-uint32_t cluster_broadcast(struct cluster *c, enum broadcast_topic topic,
-                           const struct loom_slice *parts, size_t n_parts)
+uint32_t cluster_broadcast(struct cluster *c, uint32_t topic, const struct loom_slice *parts,
+                           size_t n_parts)
 {
     uint16_t channel = (uint16_t)(LINK_CHANNEL_BROADCAST + topic);
     uint32_t n_dropped = 0;

@@ -158,7 +158,7 @@ void peer_address(const char *host, uint16_t port, char *ret, size_t capacity);
 bool peer_address_split(const char *address, char *ret_host, size_t capacity, uint16_t *ret_port);
 
 /* cluster_broadcast() implements to_all() of struct broadcast_ops. [any-thread] */
-uint32_t cluster_broadcast(struct cluster *cluster, enum broadcast_topic topic,
-                           const struct loom_slice *parts, size_t n_parts);
+uint32_t cluster_broadcast(struct cluster *cluster, uint32_t topic, const struct loom_slice *parts,
+                           size_t n_parts);
 
 #endif

@@ -83,8 +83,7 @@ Test(counts, a_silent_node_is_forgotten)
 
 static size_t n_sent;
 
-static uint32_t count_frame(struct cluster *cluster, enum broadcast_topic topic, const struct loom_slice *parts,
-                            size_t n_parts)
+static uint32_t count_frame(struct cluster *cluster, uint32_t topic, const struct loom_slice *parts, size_t n_parts)
 {
     (void)cluster, (void)topic, (void)parts, (void)n_parts;
     n_sent++;
@@ -93,7 +92,7 @@ static uint32_t count_frame(struct cluster *cluster, enum broadcast_topic topic,
 
 static uint64_t own_id(const struct cluster *cluster) { return cluster != NULL; }
 
-static void ignore_listener(struct cluster *cluster, enum broadcast_topic topic,
+static void ignore_listener(struct cluster *cluster, uint32_t topic,
                             int (*on_message)(void *arg, struct loom_slice payload), void *arg)
 {
     (void)cluster, (void)topic, (void)on_message, (void)arg;
