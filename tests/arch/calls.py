@@ -44,7 +44,7 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
                            "cluster_time log_loss awaited_keys level_report "
                            "table_changes join bootstrap gossip hello barrier membership_change log_ends "
                            "lost_groups force_new_cluster reconciler admin"),
-    ("cluster/node", "history replicated cluster"),
+    ("cluster/node", "history replicated cluster dispatch messages"),
 ]
 ORDER = [PLUGINS / directory / f"{name}.c" for directory, names in LAYERS for name in names.split()]
 # These are the directories of the cluster plugin, from the lowest layer up. "." is the plugin's own directory.

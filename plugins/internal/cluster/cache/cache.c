@@ -1,4 +1,4 @@
-/* This file opens and closes cache mode, runs its timers and dispatches the frames of peers. */
+/* This file opens and closes cache mode, and runs its timers. */
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 #include "core/base/random.h"
@@ -9,8 +9,6 @@
 #define TICK_MS 100u
 /* A node that leaves gives up after this many leases without a majority. */
 #define LEAVE_LEASES 4u
-/* A peer has one batch in flight for each group and thread, unless it keeps reconnecting. */
-#define INBOX_BYTES_MAX (1024ull << 20)
 
 int cache_mode_open(struct store *store, const char *name, struct cache_mode **ret,
                     struct error *error)
@@ -198,89 +196,9 @@ uint32_t cache_release_all(struct cluster *c, uint64_t now_ms)
            now_ms < cache->majority_ms + LEAVE_LEASES * cache->lease_ms;
 }
 
-/* ---- frames ---------------------------------------------------------------------------------- */
-
 void cache_link_down(struct cluster *c, uint32_t peer, uint64_t now_ms)
 {
     cluster_link_down(c, peer, now_ms);
     STORE_RELAXED(cache_of(c)->nodes[peer].must_reconnect, false);
     cache_wake_queues(cache_of(c));
-}
-
-/* pass_to_queue() copies a message of commands or replies to the inbox of an I/O thread. */
-static int pass_to_queue(struct cache_queue *q, const struct cache_message *head,
-                         struct loom_slice payload, struct error *error)
-{
-    struct cache_message *message =
-        link_prepay(payload.len) ? mem_alloc(MEM_LOG, sizeof *message + payload.len) : NULL;
-
-    mem_prepay_end();
-    if (message == NULL)
-        return error_set(error, LOOM_E_NOMEM, "cannot accept forwarded commands: out of memory");
-    *message = *head;
-    message->bytes = payload.len;
-    memcpy(message->at, payload.data, payload.len);
-    pthread_mutex_lock(&q->queue->inbox_lock);
-    bool is_open = q->queue->open, is_full = is_open && q->inbox_bytes > INBOX_BYTES_MAX;
-
-    if (is_open && !is_full) {
-        *q->inbox_end = message;
-        q->inbox_end = &message->next;
-        STORE_RELAXED(q->inbox_bytes, q->inbox_bytes + payload.len);
-        message = NULL;
-    }
-    pthread_mutex_unlock(&q->queue->inbox_lock);
-    mem_free(MEM_LOG, message);
-    submit_queue_wake_worker(q->queue);
-    if (!is_full) return 0;
-    return error_set(error, LOOM_E_LIMIT,
-                     "cannot accept forwarded commands: an I/O thread has a backlog of 1 GiB");
-}
-
-static bool receive_gossip(struct cache_mode *cache, struct peer *peer, struct unpack *u,
-                           uint64_t now_ms)
-{
-    switch (unpack_u8(u)) {
-    case CACHE_HEARTBEAT: return cache_receive_heartbeat(cache, peer, u, now_ms);
-    case CACHE_GRANTS: return cache_receive_grants(cache, peer, u, now_ms);
-    case CACHE_GET_TABLE:
-        if (cache->table.n_voters > 0) cache_send_table(cache, peer);
-        return true;
-    case CACHE_TABLE: return cache_receive_table(cache, u);
-    case CACHE_GET_METADATA: cache_send_metadata(cache, peer); return true;
-    case CACHE_METADATA: return cache_receive_metadata(cache, u);
-    default: return !u->bad;
-    }
-}
-
-int cache_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t channel,
-                struct loom_slice payload, uint64_t now_ms, struct error *error)
-{
-    struct cache_mode *cache = cache_of(c);
-    struct peer *peer = &c->transport->peers[index];
-    struct unpack u = unpack_of(payload);
-    uint32_t n_queues = cache->wal_node->n_queues;
-    uint32_t thread =
-        (uint32_t)channel - (kind == LINK_REPLY ? LINK_CHANNEL_REPLY : LINK_CHANNEL_FORWARD);
-    const struct cache_message head = {
-        .peer = index, .kind = kind, .channel = channel, .connection_id = peer->connection_id};
-
-    /* The proof of cluster.secret is the only valid frame until the peer is linked. */
-    if (!peer_is_linked(peer) || hello_is_proof(kind, payload))
-        return cluster_frame(c, index, kind, channel, payload, now_ms, error);
-    if (LOAD_RELAXED(cache->nodes[index].must_reconnect))
-        return error_set(error, LOOM_E_IO,
-                         "forwarded commands were lost: a message was invalid, or did not fit into "
-                         "memory or the send queue");
-    if (kind == LINK_BOOTSTRAP && addresses_receive(c, peer, u)) return 0;
-    if (kind == LINK_BROADCAST) return cluster_receive_broadcast(c, channel, payload, error);
-    if (kind == LINK_FORWARD && thread < WAL_NODE_QUEUES_MAX)
-        return pass_to_queue(cache->queues[(index + thread) % n_queues], &head, payload, error);
-    if (kind == LINK_REPLY && thread < n_queues)
-        return pass_to_queue(cache->queues[thread], &head, payload, error);
-    if (kind == LINK_GOSSIP && receive_gossip(cache, peer, &u, now_ms)) return 0;
-    return error_set(error, LOOM_E_INVALID,
-                     "invalid peer frame: kind %u on channel %u is malformed or not used in cache "
-                     "mode",
-                     kind, channel);
 }

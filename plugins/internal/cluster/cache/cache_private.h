@@ -9,6 +9,7 @@
 
 #include "core/command/unit.h"
 #include "plugins/internal/cluster/cache/cache.h"
+#include "plugins/internal/cluster/node/dispatch.h"
 #include "plugins/internal/cluster/node/node_layer.h"
 #include "plugins/internal/wal/state/delivery.h"
 
@@ -409,8 +410,9 @@ struct cache_message *cache_pop_message(struct cache_queue *q, bool only_command
 /* cache_watch_threads() refuses the commands that wait for a stalled thread. [cluster thread] */
 void cache_watch_threads(struct cache_mode *cache, uint64_t elapsed_ms);
 
-/* ---- status.c -------------------------------------------------------------------------------- */
+/* ---- cache_messages.c and status.c ----------------------------------------------------------- */
 
+extern const struct peer_row cache_messages[];
 extern const struct cluster_view_ops cache_view_ops;
 
 #endif

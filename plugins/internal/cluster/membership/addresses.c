@@ -128,11 +128,14 @@ static void learn_address(struct cluster *c, struct unpack *u)
     pthread_mutex_unlock(&c->lock);
 }
 
-bool addresses_receive(struct cluster *c, struct peer *from, struct unpack u)
+int addresses_on_question(struct peer_message *m)
 {
-    switch (unpack_u8(&u)) {
-    case BOOTSTRAP_MSG_ASK_ADDRESS: answer_question(c, from, &u); return true;
-    case BOOTSTRAP_MSG_ADDRESS: learn_address(c, &u); return true;
-    default: return false;
-    }
+    answer_question(m->c, m->peer, &m->body);
+    return 0;
+}
+
+int addresses_on_answer(struct peer_message *m)
+{
+    learn_address(m->c, &m->body);
+    return 0;
 }

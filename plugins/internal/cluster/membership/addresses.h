@@ -3,13 +3,12 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_ADDRESSES_H
 #define PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_ADDRESSES_H
 
-#include "core/base/pack.h"
 #include "plugins/internal/cluster/membership/membership_layer.h"
+#include "plugins/internal/cluster/transport/peer_message.h"
 
 /* addresses_tick() asks one peer about each unreachable member, a few times a second. */
 void addresses_tick(struct cluster *c, uint64_t now_ms);
-/* addresses_receive() handles a LINK_BOOTSTRAP message. It returns false if the message is not a
- * question or an answer about an address. */
-bool addresses_receive(struct cluster *c, struct peer *from, struct unpack u);
+/* These functions handle BOOTSTRAP_MSG_ASK_ADDRESS and BOOTSTRAP_MSG_ADDRESS. */
+peer_handler addresses_on_question, addresses_on_answer;
 
 #endif

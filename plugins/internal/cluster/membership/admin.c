@@ -7,11 +7,13 @@
 #include "core/base/clock.h"
 
 /* send_to_node() delivers a LINK_RECONCILE message to node `id`, which may be this node. */
-static void send_to_node(struct cluster *c, uint64_t id, const char *at, size_t bytes)
+static void send_to_node(struct cluster *c, uint64_t id, const char *at, size_t bytes,
+                         peer_handler *handle_here)
 {
-    struct unpack u = unpack_of(slice_of(at, bytes));
+    struct peer_message m = {
+        .c = c, .body = unpack_of(slice_of(at + 1, bytes - 1)), .now_ms = LOAD_RELAXED(c->now_ms)};
 
-    if (id == c->wal_node->self) reconciler_receive(c, NULL, &u, LOAD_RELAXED(c->now_ms));
+    if (id == c->wal_node->self) handle_here(&m);
     else peer_send_control(peer_of_id(c, id), LINK_RECONCILE, slice_of(at, bytes));
     cluster_wake(c);
 }
@@ -99,9 +101,9 @@ int cluster_transfer(struct cluster *c, uint32_t group, const char *name, struct
     char at[11] = {RECONCILE_HOLD};
 
     le_put(le_put(at + 1, group, 2), to, 8);
-    send_to_node(c, to, at, 3);
+    send_to_node(c, to, at, 3, reconciler_on_hold);
     at[0] = RECONCILE_TRANSFER;
-    send_to_node(c, leader, at, sizeof at);
+    send_to_node(c, leader, at, sizeof at, reconciler_on_transfer);
     return 0;
 }
 
@@ -114,7 +116,7 @@ int cluster_drain(struct cluster *c, const char *name, bool on, struct error *er
     if (!node_is_present(c, id))
         return error_set(error, LOOM_E_STATE,
                          "cannot change the drain state of '%s': the node is unreachable", name);
-    send_to_node(c, id, at, sizeof at);
+    send_to_node(c, id, at, sizeof at, reconciler_on_drain);
     return 0;
 }
 
@@ -190,7 +192,7 @@ int cluster_rebalance(struct cluster *c, struct error *error)
     if (bootstrap_state(c) != BOOTSTRAP_FORMED)
         return error_set(error, LOOM_E_STATE, "cannot rebalance: the cluster has not formed yet");
     peers_send_control_all(c, LINK_RECONCILE, slice_of(at, sizeof at));
-    send_to_node(c, c->wal_node->self, at, sizeof at);
+    send_to_node(c, c->wal_node->self, at, sizeof at, reconciler_on_rebalance);
     return 0;
 }
 

@@ -427,18 +427,13 @@ static bool compute_proof(const char *secret, uint64_t from, uint64_t to, const 
                 packed(&p).len, ret, NULL) != NULL;
 }
 
-bool hello_is_proof(uint8_t kind, struct loom_slice payload)
-{
-    return kind == LINK_BOOTSTRAP && payload.len > 0 && *payload.data == BOOTSTRAP_MSG_PROOF;
-}
-
 /* proofs_of() returns the proofs in a message, or no proofs if the message is malformed. */
 static struct peer_proofs proofs_of(struct loom_slice message, const uint8_t nonce[16])
 {
     struct peer_proofs proofs = {0};
 
     memcpy(proofs.nonce, nonce, 16);
-    if (hello_is_proof(LINK_BOOTSTRAP, message) && message.len % PROOF_BYTES == 1 &&
+    if (message.len % PROOF_BYTES == 1 && *message.data == BOOTSTRAP_MSG_PROOF &&
         message.len - 1 <= sizeof proofs.all) {
         memcpy(proofs.all, message.data + 1, message.len - 1);
         proofs.n = message.len / PROOF_BYTES;

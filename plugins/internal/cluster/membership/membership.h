@@ -9,8 +9,6 @@
 
 /* ---- hello.c, gossip.c, targets.c ------------------------------------------------------------ */
 
-/* hello_is_proof() returns true if a frame carries proofs of the cluster secret. */
-bool hello_is_proof(uint8_t kind, struct loom_slice payload);
 /* hello_prove() sends the peer a proof of each of our secrets. hello_receive_proof() verifies the
  * peer's proofs and accepts the peer, or returns LOOM_E_INVALID. */
 void hello_prove(struct cluster *c, struct peer *peer);

@@ -276,43 +276,60 @@ static void set_drained(struct cluster *c, bool on)
     __atomic_store_n(&c->transport->gossip_soon, 1, __ATOMIC_RELEASE);
 }
 
-void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
+bool reconciler_take_group(struct peer_message *m, uint32_t *ret)
 {
-    uint8_t kind = unpack_u8(u);
+    *ret = unpack_u16(&m->body);
+    return !m->body.bad && *ret < wal_node_n_ids(m->c->wal_node);
+}
+
+/* A proposal is never forwarded again, because two nodes may each regard the other as the
+ * leader. */
+int reconciler_on_proposal(struct peer_message *m)
+{
+    struct cluster *c = m->c;
     struct members_command command;
+
+    if (leader_of(c, wal_node_membership_id(c->wal_node)) == c->wal_node->self &&
+        members_command_decode(unpack_rest(&m->body), &command, NULL) == 0)
+        membership_table_propose(c, &command, NULL);
+    return 0;
+}
+
+int reconciler_on_report(struct peer_message *m)
+{
+    receive_report(m->c, &m->body, m->now_ms);
+    return 0;
+}
+
+int reconciler_on_drain(struct peer_message *m)
+{
+    set_drained(m->c, unpack_u8(&m->body) != 0);
+    return 0;
+}
+
+int reconciler_on_rebalance(struct peer_message *m)
+{
+    fitness_request_retry(m->c);
+    STORE_RELAXED(m->c->membership->reconciler->rebalance, 1);
+    return 0;
+}
+
+int reconciler_on_transfer(struct peer_message *m)
+{
     uint32_t group;
 
-    switch (kind) {
-    /* A proposal is never forwarded again, because two nodes may each regard the other as the
-     * leader. */
-    case RECONCILE_PROPOSE:
-        if (leader_of(c, wal_node_membership_id(c->wal_node)) == c->wal_node->self &&
-            members_command_decode(unpack_rest(u), &command, NULL) == 0)
-            membership_table_propose(c, &command, NULL);
-        return;
-    case RECONCILE_REPORT: receive_report(c, u, now_ms); return;
-    case RECONCILE_LEVELS: level_report_receive(c, peer, u, now_ms); return;
-    case RECONCILE_DRAIN: set_drained(c, unpack_u8(u) != 0); return;
-    case RECONCILE_REBALANCE:
-        fitness_request_retry(c);
-        STORE_RELAXED(c->membership->reconciler->rebalance, 1);
-        return;
-    case RECONCILE_LOG_ENDS: force_receive_log_ends(c, peer, u, now_ms); return;
-    default: break;
-    }
-    group = unpack_u16(u);
-    if (u->bad || group >= wal_node_n_ids(c->wal_node)) return;
-    switch (kind) {
-    case RECONCILE_BARRIER: barrier_receive_request(c, peer, group, unpack_u64(u)); break;
-    case RECONCILE_BARRIER_REPLY: barrier_receive_reply(c, group, u); break;
-    case RECONCILE_QUERY_MEMBER: membership_receive_query(c, peer, group, unpack_u64(u)); break;
-    case RECONCILE_NOT_MEMBER: membership_receive_not_member(c, group, u, now_ms); break;
-    case RECONCILE_TRANSFER:
-        STORE_RELAXED(c->membership->reconciler->changes[group].requested_leader, unpack_u64(u));
-        break;
-    case RECONCILE_HOLD:
-        STORE_RELAXED(c->membership->reconciler->changes[group].hold_until_ms, now_ms + HOLD_MS);
-        break;
-    default: break; /* Ignore message kinds of later versions. */
-    }
+    if (reconciler_take_group(m, &group))
+        STORE_RELAXED(m->c->membership->reconciler->changes[group].requested_leader,
+                      unpack_u64(&m->body));
+    return 0;
+}
+
+int reconciler_on_hold(struct peer_message *m)
+{
+    uint32_t group;
+
+    if (reconciler_take_group(m, &group))
+        STORE_RELAXED(m->c->membership->reconciler->changes[group].hold_until_ms,
+                      m->now_ms + HOLD_MS);
+    return 0;
 }

@@ -22,6 +22,7 @@
 
 #include "plugins/internal/cluster/membership/membership.h"
 #include "plugins/internal/cluster/placement/plan.h"
+#include "plugins/internal/cluster/transport/peer_message.h"
 
 #define RECONCILE_BOOTSTRAP_TICK_MS                                                                \
     10u                          /* Interval between ticks until the cluster opens to clients. */
@@ -149,9 +150,13 @@ void barrier_receive_reply(struct cluster *c, uint32_t group, struct unpack *u);
 int reconciler_open(struct cluster *c, struct error *error);
 void reconciler_close(struct cluster *c);
 void reconciler_tick(struct cluster *c, uint64_t now_ms);
-/* reconciler_receive() handles a LINK_RECONCILE message. For operator commands it may be called
- * from any thread, with a NULL peer. */
-void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms);
+/* reconciler_take_group() reads the group with which a message begins. It returns false if this
+ * node does not know that group. The message is then ignored. */
+bool reconciler_take_group(struct peer_message *m, uint32_t *ret);
+peer_handler reconciler_on_proposal, reconciler_on_report;
+/* These functions handle the requests of operators. Any thread may call them. */
+peer_handler reconciler_on_transfer, reconciler_on_hold, reconciler_on_drain,
+    reconciler_on_rebalance;
 int reconciler_receive_members(struct cluster *c, struct peer *peer, struct loom_slice payload,
                                struct error *error); /* Handles a LINK_MEMBERS message. */
 /* reconciler_drained() returns true if this node must not lead any group, because an operator

@@ -1,5 +1,4 @@
-/* This file opens and closes the cluster, runs its timers and dispatches the frames that peers
- * send. */
+/* This file opens and closes the cluster, runs its timers and sends broadcasts. */
 #include "plugins/internal/cluster/node/node_layer.h"
 
 #include <inttypes.h>
@@ -20,9 +19,6 @@
 #include "plugins/internal/cluster/membership/reconciler.h"
 #include "plugins/internal/cluster/snapshot/install.h"
 #include "plugins/internal/wal/files/headroom.h"
-
-/* Limit on WAL bytes that are buffered in memory but not yet durable. */
-#define WAL_BUFFERED_MAX_BYTES (16u << 20)
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
@@ -344,19 +340,7 @@ const char *cluster_broadcast_refusal(struct cluster *c, size_t message_bytes)
     return NULL;
 }
 
-int cluster_receive_broadcast(struct cluster *c, uint16_t channel, struct loom_slice payload,
-                              struct error *error)
-{
-    uint32_t topic = (uint32_t)channel - LINK_CHANNEL_BROADCAST;
-    int rc = 0;
-
-    if (topic == BROADCAST_SLOW) rc = slow_command_receive(c, payload);
-    else if (topic < BROADCAST_TOPICS && c->node->listeners[topic].receive != NULL)
-        rc = c->node->listeners[topic].receive(c->node->listeners[topic].arg, payload);
-    return rc != 0 ? error_set(error, rc, "invalid broadcast message for topic %u", topic) : 0;
-}
-
-/* ---- links and their frames ------------------------------------------------------------------ */
+/* ---- links ----------------------------------------------------------------------------------- */
 
 struct link_out *cluster_out(struct cluster *c, uint32_t i)
 {
@@ -404,122 +388,4 @@ void cluster_link_down(struct cluster *c, uint32_t i, uint64_t now_ms)
     LOG_INFO("cluster", "peer disconnected: '%s' (id %016" PRIx64 ")", peer->name, peer->id);
     install_peer_lost(c, peer);
     cluster_wake(c);
-}
-
-/* wal_is_backed_up() returns true if the WAL cannot take more entries from leaders. This is the
- * case when the disk is full and the reserved space is used up, or when too much unwritten data is
- * buffered in memory. The caller then drops messages that carry entries, and the leader resends
- * them. Messages without entries are shorter and are always processed. */
-static bool wal_is_backed_up(struct cluster *c)
-{
-    const struct wal *log = c->wal_node->log;
-    uint64_t position = wal_position(log);
-
-    if (wal_is_behind(log)) return true;
-    if (wal_accepts(log)) {
-        c->node->full_at = 0;
-        return LOAD_RELAXED(c->wal_node->disk_stalled) &&
-               position - wal_durable_position(log) > WAL_BUFFERED_MAX_BYTES;
-    }
-    if (c->node->full_at == 0) c->node->full_at = position;
-    return position - c->node->full_at > c->wal_node->settings.segment_bytes / 4 ||
-           position - wal_durable_position(log) > WAL_BUFFERED_MAX_BYTES;
-}
-
-static int on_raft_frame(struct cluster *c, struct peer *peer, uint16_t channel,
-                         struct loom_slice payload, uint64_t now_ms, struct error *error)
-{
-    uint32_t group = (uint32_t)channel - LINK_CHANNEL_GROUP;
-
-    if (channel < LINK_CHANNEL_GROUP || group >= wal_node_ids_max(c->wal_node))
-        return error_set(
-            error, LOOM_E_INVALID,
-            "invalid Raft message: group %u does not exist (the highest possible id is %u)", group,
-            wal_node_ids_max(c->wal_node) - 1);
-    if (cluster_group_at(c, group)->member == NULL) return 0; /* The group has not started yet. */
-    if (!member_admits_messages(cluster_group_at(c, group))) return 0;
-    if (wal_is_backed_up(c) && payload.len > MESSAGE_HEAD_MAX) return 0;
-    /* The leader also resends the entries that must wait for a snapshot on this node. */
-    if (payload.len > MESSAGE_HEAD_MAX && group != wal_node_membership_id(c->wal_node) &&
-        wal_position(c->wal_node->log) > LOAD_RELAXED(c->wal_node->limits.entries_until))
-        return 0;
-    return member_receive(c->queue, cluster_group_at(c, group), peer, payload, now_ms, error);
-}
-
-/* accepts_group_frame() returns true if a group-related frame from this peer may be processed.
- * Frames from a node of another cluster are ignored.
- *
- * Such frames are also ignored if either side has been removed from the cluster. Two nodes that
- * were removed while they were down could otherwise form a majority of a group's old configuration.
- * Commands that a removed node forwards are still executed until it learns of its removal. */
-static bool accepts_group_frame(const struct cluster *c, const struct peer *peer, uint8_t kind)
-{
-    if (!cluster_belongs(c) || (peer->bootstrap != BOOTSTRAP_NONE && !peer_is_ours(c, peer)))
-        return false;
-    if (kind == LINK_REPLY) return true;
-    return !cluster_is_removed(c) && (!peer->removed || kind == LINK_FORWARD);
-}
-
-static int bootstrap_frame(struct cluster *c, struct peer *peer, struct unpack u,
-                           struct error *error)
-{
-    if (addresses_receive(c, peer, u)) return 0;
-    switch (unpack_u8(&u)) {
-    case BOOTSTRAP_MSG_RELEASE_VOTE: bootstrap_receive_release(c, peer, unpack_rest(&u)); return 0;
-    case BOOTSTRAP_MSG_LOG_STATE: return log_loss_receive_state(c, peer, &u, error);
-    case BOOTSTRAP_MSG_LOG_LOST: return log_loss_receive_report(c, peer, &u, error);
-    case BOOTSTRAP_MSG_JOIN_REFUSED: join_refused(c, peer, unpack_rest(&u)); return 0;
-    default: return 0; /* Subtypes from later protocol versions are ignored. */
-    }
-}
-
-/* is_routine() returns true for the messages that an idle cluster sends too. Their handlers call
- * cluster_disturb() if one brings news that cannot wait for the next beat. */
-static bool is_routine(uint8_t kind, uint16_t channel, struct unpack u)
-{
-    uint8_t subtype = unpack_u8(&u);
-
-    return kind == LINK_GOSSIP || kind == LINK_RAFT || kind == LINK_TIME ||
-           (kind == LINK_BROADCAST && channel == LINK_CHANNEL_BROADCAST + BROADCAST_SURVEY) ||
-           (kind == LINK_RECONCILE && (subtype == RECONCILE_REPORT || subtype == RECONCILE_LEVELS));
-}
-
-int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t channel,
-                  struct loom_slice payload, uint64_t now_ms, struct error *error)
-{
-    struct peer *peer = &c->transport->peers[index];
-    struct unpack u = unpack_of(payload);
-    bool proof = hello_is_proof(kind, payload);
-
-    ASSERT(index < c->transport->n_peers);
-    if (!(proof ? peer_admits(peer, kind) : peer_is_linked(peer)))
-        return error_set(
-            error, LOOM_E_INVALID,
-            "peer not authenticated: '%s' sent a frame before proving that it has cluster.secret",
-            peer->name);
-    if (proof) return hello_receive_proof(c, peer, payload, now_ms, error);
-    if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
-    if (!is_routine(kind, channel, u)) cluster_disturb(c);
-    switch (kind) {
-    case LINK_GOSSIP: return gossip_receive(c, peer, payload, now_ms, error);
-    case LINK_BOOTSTRAP: return bootstrap_frame(c, peer, u, error);
-    case LINK_JOIN: join_receive(c, peer, now_ms); return 0;
-    case LINK_MEMBERS: return reconciler_receive_members(c, peer, payload, error);
-    default: break;
-    }
-    if (!accepts_group_frame(c, peer, kind)) return 0;
-    if (kind != LINK_TIME && kind != LINK_BROADCAST && kind != LINK_RECONCILE)
-        peer->cadence.active_ms = now_ms;
-    switch (kind) {
-    case LINK_RAFT: return on_raft_frame(c, peer, channel, payload, now_ms, error);
-    case LINK_ECHO: return reads_receive(c, peer, payload, now_ms, error);
-    case LINK_READ: return follower_receive(c, peer, payload, error);
-    case LINK_FORWARD: return forward_receive(c, peer, channel, payload, error);
-    case LINK_REPLY: return forward_replied(c, peer, payload, now_ms, error);
-    case LINK_TIME: return cluster_time_receive(c, payload, now_ms, error);
-    case LINK_BROADCAST: return cluster_receive_broadcast(c, channel, payload, error);
-    case LINK_RECONCILE: reconciler_receive(c, peer, &u, now_ms); return 0;
-    case LINK_SNAPSHOT: return install_receive_message(c, peer, payload, now_ms, error);
-    default: return error_set(error, LOOM_E_INVALID, "invalid peer frame: unknown kind %u", kind);
-    }
 }

@@ -78,9 +78,6 @@ bool cluster_send(struct cluster *cluster, uint64_t id, uint32_t topic,
                   const struct loom_slice *parts, size_t n_parts);
 void cluster_relay(struct cluster *cluster, const struct partition *p, uint32_t topic,
                    const struct loom_slice *parts, size_t n_parts);
-/* cluster_receive_broadcast() passes a LINK_BROADCAST frame to the listener of its topic. */
-int cluster_receive_broadcast(struct cluster *c, uint16_t channel, struct loom_slice payload,
-                              struct error *error);
 bool cluster_is_formed(const struct cluster *cluster);
 uint64_t cluster_self(const struct cluster *cluster);
 bool cluster_leads(struct cluster *cluster, const struct partition *p);

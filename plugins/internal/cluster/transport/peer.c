@@ -89,12 +89,6 @@ void peers_send_control_all(struct cluster *c, enum link_kind kind, struct loom_
         peer_send_control(&c->transport->peers[i], kind, message);
 }
 
-bool peer_admits(const struct peer *peer, uint8_t kind)
-{
-    return peer_is_linked(peer) ||
-           (LOAD_RELAXED(peer->link) == PEER_AUTHENTICATING && kind == LINK_BOOTSTRAP);
-}
-
 /* ---- links ----------------------------------------------------------------------------------- */
 
 void peer_set_link(struct peer *peer, enum peer_link link)

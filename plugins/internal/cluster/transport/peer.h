@@ -146,9 +146,6 @@ void leader_set(struct cluster *c, uint32_t group, uint64_t term, uint64_t id);
 /* leader_update() records that node `id` leads the group in `term`, as reported by a peer or by the
  * local Raft engine. Reports from older terms are ignored. */
 void leader_update(struct cluster *c, uint32_t group, uint64_t term, uint64_t id);
-/* peer_admits() returns true if a message of this kind is accepted from the peer. Until the peer is
- * authenticated, only LINK_BOOTSTRAP is accepted, which carries the proof of the secret. */
-bool peer_admits(const struct peer *peer, uint8_t kind);
 /* peer_find_or_add() returns the slot of a node that sent a hello message, and assigns a free slot
  * if it has none. It returns NULL if the table is full or memory is exhausted. */
 struct peer *peer_find_or_add(struct cluster *c, uint64_t id, uint64_t now_ms);

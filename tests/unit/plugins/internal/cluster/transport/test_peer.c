@@ -1,6 +1,7 @@
 /* This file tests peer management: handshakes, the shared secret, gossip and the choice of peers to connect to. */
 #include <stdio.h>
 
+#include "plugins/internal/cluster/node/dispatch.h"
 #include "plugins/internal/cluster/node/node_layer.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/internal/cluster/cluster_kit.h"
@@ -242,8 +243,13 @@ Test(peer, a_proof_is_good_once)
     const struct loom_slice proof = slice_of(at + 12, 1 + 32); /* behind the frame's head */
 
     cr_assert_eq(cluster_frame(c, peer, LINK_GOSSIP, 0, slice_of(at, 40), 1000, &error), LOOM_E_INVALID);
-    for (uint8_t kind = LINK_HELLO; kind < LINK_KINDS; kind++)
-        cr_assert_eq(peer_admits(&c->transport->peers[peer], kind), kind == LINK_BOOTSTRAP, "kind %u", kind);
+    for (const struct peer_row *row = replicated_messages; row->handle != NULL; row++) {
+        if (row->handle == dispatch_proof) continue;
+        cr_assert_eq(cluster_frame(c, peer, row->kind, (uint16_t)(LINK_CHANNEL_BROADCAST + row->subtype),
+                                   slice_of(&(char){(char)row->subtype}, 1), 1000, &error),
+                     LOOM_E_INVALID);
+        cr_assert_not_null(strstr(error.text, "peer not authenticated"), "%s: %s", row->name, error.text);
+    }
     cr_assert_not(peer_is_linked(&c->transport->peers[peer]));
     cr_assert_eq(hello_receive_proof(c, &c->transport->peers[peer], proof, 1000, &error), 0, "%s", error.text);
     cr_assert(peer_is_linked(&c->transport->peers[peer]));
@@ -255,6 +261,18 @@ Test(peer, a_proof_is_good_once)
     in = link_in_new();
     link_in_free(in);
     kit_close(&kit);
+}
+
+Test(peer, a_message_of_a_later_version_has_no_row)
+{
+    static const struct peer_row table[] = {
+        {ROW(LINK_ECHO, ECHO_PING), FROM_LINKED, PROTOCOL_NEWEST + 1, dispatch_ignore, 0}, {0}};
+    static struct peer peer = {.version = PROTOCOL_NEWEST};
+    const struct peer_message ping = {.peer = &peer, .kind = LINK_ECHO, .payload = slice_of(&(char){ECHO_PING}, 1)};
+
+    cr_assert_null(dispatch_find(table, &ping));
+    peer.version++;
+    cr_assert_eq(dispatch_find(table, &ping), table);
 }
 
 Test(peer, leaders_and_targets_are_known_everywhere)
