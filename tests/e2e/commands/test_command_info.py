@@ -2,7 +2,7 @@
 import pytest
 
 from kit import valkey
-from kit.command_table import SHAPES, ask_all, calls_of
+from kit.command_table import SHAPES, ask_all, calls_of, entries
 from kit.wire import Wire
 
 pytestmark = pytest.mark.slow
@@ -27,15 +27,6 @@ def both(scene):
     return wires
 
 
-def entries(wire):
-    found, rest = {}, wire.ask("COMMAND")
-    while rest:
-        entry = rest.pop()
-        found[entry[0].decode()] = entry
-        rest += entry[9]
-    return found
-
-
 def comparable(name, entry, is_old):
     """Drops the notes of the key specifications, which are prose, and what depends on Valkey's version."""
     flags = [flag.replace("skip_commandlog", "skip_slowlog") for flag in entry[2]
@@ -53,7 +44,7 @@ def test_every_entry_is_as_in_valkey(scene):
     pairs = {name: (comparable(name, own[name], is_old), comparable(name, other[name], is_old))
              for name in own.keys() & other.keys()}
     different = [(name, a[part], b[part]) for name, (a, b) in pairs.items() for part in a if a[part] != b[part]]
-    assert not different, different
+    assert not different, f"correct the definition, or plugins/internal/admin/introspect_traits.c: {different}"
 
 
 def test_every_command_has_the_keys_of_valkey(scene):

@@ -22,6 +22,16 @@ def pairs(flat):
     return dict(zip(map(text, flat[::2]), flat[1::2]))
 
 
+def entries(wire):
+    """Returns the entry in the reply to COMMAND of each command and subcommand, by name."""
+    found, rest = {}, wire.ask("COMMAND")
+    while rest:
+        entry = rest.pop()
+        found[entry[0].decode()] = entry
+        rest += entry[9]
+    return found
+
+
 def calls_of(name, arity):
     words = name.split("|")
     n = abs(arity) - len(words)

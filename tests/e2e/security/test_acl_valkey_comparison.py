@@ -8,7 +8,7 @@ import random
 import pytest
 
 from kit import valkey, where
-from kit.command_table import SHAPES, ask_all, calls_of
+from kit.command_table import SHAPES, ask_all, calls_of, entries
 from kit.wire import Refused, Wire
 
 # LoomCache is deliberately stricter for these commands.
@@ -26,12 +26,7 @@ DATABASE_USERS = ["+@all ~* &* db=1", "+@read ~* db=0,2 (+@write ~w db=1)", "+@a
 
 def rows(wire):
     """Returns {name: (arity, categories)} for all commands and subcommands."""
-    found, rest = {}, wire.ask("COMMAND")
-    while rest:
-        row = rest.pop()
-        found[row[0].decode()] = row[1], set(row[6])
-        rest += row[9]
-    return found
+    return {name: (entry[1], set(entry[6])) for name, entry in entries(wire).items()}
 
 
 def both(scene):
