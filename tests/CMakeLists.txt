@@ -67,6 +67,8 @@ add_dependencies(loom_node ${command_plugins})
 file(GLOB kit CONFIGURE_DEPENDS kit/*.c)
 list(REMOVE_ITEM kit ${lin})
 add_library(loom_kit STATIC ${kit})
+set_source_files_properties(kit/command_examples.c PROPERTIES
+    COMPILE_DEFINITIONS SOURCE_DIRECTORY="${PROJECT_SOURCE_DIR}" SKIP_UNITY_BUILD_INCLUSION ON)
 target_link_libraries(loom_kit PUBLIC loom_lin loom_node)
 file(GLOB sim CONFIGURE_DEPENDS sim/*.c)
 list(FILTER sim EXCLUDE REGEX "/(main|worker_hooks)[.]c$")

@@ -1,130 +1,27 @@
-/* This file implements the mixer, a simulated client on each node that sends every data command: directly, in
- * LOOM.ONCE, and in MULTI with WATCH. It uses databases 1 and 2, which are not in the history; replicas.c checks the
- * results. The mixer also increments a counter under WATCH in database 3, where no two EXECs may succeed from the same
- * value. Finally, it watches keys that no other command writes, and only a new leader may abort such an EXEC. */
+/* This file implements the mixer, a simulated client on each node that sends the examples of all data commands
+ * (tests/command-examples.txt): directly, in LOOM.ONCE, and in MULTI with WATCH. It uses databases 1 and 2, which are
+ * not in the history; replicas.c checks the results. The mixer also increments a counter under WATCH in database 3,
+ * where no two EXECs may succeed from the same value. Finally, it watches keys that no other command writes, and only a
+ * new leader may abort such an EXEC. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 #include "core/protocol/inline.h"
 #include "plugins/internal/acl/acl.h"
 #include "plugins/internal/wal/write/submit_queue.h"
+#include "tests/kit/command_examples.h"
 #include "tests/sim/sim_private.h"
 
 #define THINK_US 60000
-
-/* @ a key, $ a value, _ one of which three make a collection a tree, # a small number, % a database, ~ a time soon in
- * ms, ! in seconds, & what DUMP said last, ^ the counter as it was seen, plus 1, ? a key of this plan alone,
- * a lone = the print of the users as this node has them.
- * The letter behind a key keeps the types apart. */
-/* clang-format off */
-static const char *const strings[] = {
-    "GET @", "SET @ $", "SET @ $ PX #1", "SET @ $ NX PXAT ~", "SET @ $ XX GET KEEPTTL", "APPEND @ $", "GETDEL @",
-    "GETEX @ PX #1", "GETRANGE @ 0 #", "GETSET @ $", "LCS @ @ LEN", "MGET @ @", "MSET @ $ @ $", "MSETNX @ $ @ $",
-    "PSETEX @ #1 $", "SETEX @ 1 $", "SETNX @ $", "SETRANGE @ # $", "STRLEN @", "SUBSTR @ 0 #", "DECR @", "DECRBY @ #",
-    "INCR @", "INCRBY @ #", "INCRBYFLOAT @ #.5", "BITCOUNT @", "BITFIELD @ INCRBY u8 # #", "BITFIELD_RO @ GET u8 #",
-    "BITOP XOR @ @ @", "BITPOS @ 1", "GETBIT @ #", "SETBIT @ #99 1", "DEL @ @", "UNLINK @", "EXISTS @ @", "TOUCH @",
-    "TYPE @", "RENAME @ @", "RENAMENX @ @", "COPY @ @ DB % REPLACE", "MOVE @ %", "SELECT %", "SWAPDB 1 2", "FLUSHDB",
-    "FLUSHALL", "EXPIRE @ 1", "PEXPIRE @ #", "EXPIREAT @ !", "PEXPIREAT @ ~", "PERSIST @", "TTL @", "PTTL @",
-    "EXPIRETIME @", "PEXPIRETIME @", "SCAN 0 COUNT #", "KEYS *", "RANDOMKEY", "DBSIZE",
-    "LOOM.EVICTED", "DUMP @", "LOOM.RESTORE @ 0 & APPEND OFFSET #",
-    "RESTORE @ 0 & REPLACE", "OBJECT ENCODING @", "OBJECT REFCOUNT @", "OBJECT FREQ @", "OBJECT IDLETIME @",
-    "MEMORY USAGE @", "LOOM.ONCE # INCR @", "LOOM.UNWAIT # @l", "DELIFEQ @ $",
-    "DELEX @", "DELEX @ IFNE $", "DELEX @ IFDNE 0123456789abcdef", "DIGEST @", "SET @ $ IFNE $",
-    "SET @ $ IFDNE 0123456789abcdef GET", "INCREX @ UBOUND # SATURATE PXAT ~ ENX",
-    "MSETEX 2 @ $ @ $ PXAT ~", "MSETEX 1 @ $ XX KEEPTTL", "WATCH @", "UNWATCH",
-    /* A generated CAS number depends on the earlier seeds of the process, so these patterns choose their own. */
-    "MC.GET @m FULL", "MC.SET @m $ # # NEWCAS 1", "MC.STORE @m _ 0 1 APPEND CREATE # NEWCAS #",
-    "MC.STORE @ $ 0 0 PREPEND NEWCAS 2", "MC.ARITH @m # CREATE 0 NEWCAS 3",
-    "MC.TOUCH @m TTL # RECACHE # CREATE 1 NEWCAS 4", "MC.INVALIDATE @m STALE NEWCAS #", "MC.DELETE @m", NULL};
-static const char *const hashes[] = {
-    "HSET @h # $ # $", "HSET @h # _", "HSET @h # _ # _", "HMSET @h # $", "HSETNX @h # $", "HGET @h #", "HMGET @h # #",
-    "HDEL @h # #", "HGETDEL @h FIELDS 1 #", "HLEN @h", "HSTRLEN @h #", "HEXISTS @h #", "HKEYS @h", "HVALS @h",
-    "HGETALL @h", "HINCRBY @h # #", "HINCRBYFLOAT @h # #.5", "HRANDFIELD @h -#", "HSCAN @h 0", "COPY @h @h REPLACE",
-    "PEXPIRE @h #1", "RENAME @h @", "DUMP @h", "HEXPIRE @h 1 FIELDS 1 #", "HPEXPIRE @h #1 FIELDS 3 # # #",
-    "HEXPIREAT @h ! NX FIELDS 1 #", "HPEXPIREAT @h ~ LT FIELDS 2 # #", "HPERSIST @h FIELDS 2 # #", "HTTL @h FIELDS 1 #",
-    "HPTTL @h FIELDS 1 #", "HEXPIRETIME @h FIELDS 1 #", "HPEXPIRETIME @h FIELDS 1 #", "HGETEX @h PXAT ~ FIELDS 2 # #",
-    "HSETEX @h PX #1 FIELDS 2 # $ # _", "HSETEX @h PX #99 FIELDS 2 # $ # $", NULL};
-static const char *const lists[] = {
-    "LPUSH @l $ #", "RPUSH @l _ #", "RPUSH @l _ _", "LPUSHX @l $", "RPUSHX @l $", "LPOP @l", "RPOP @l 2", "LLEN @l",
-    "LINDEX @l #", "LRANGE @l 0 #", "LSET @l 0 $", "LINSERT @l BEFORE # $", "LREM @l 0 #", "LTRIM @l 1 #",
-    "LPOS @l #", "LMOVE @l @l LEFT RIGHT", "RPOPLPUSH @l @l", "LMPOP 2 @l @l LEFT", "BLPOP @l @l 1", "BRPOP @l 1",
-    "BLMOVE @l @l LEFT LEFT 1", "BRPOPLPUSH @l @l 1", "BLMPOP 1 1 @l RIGHT", "COPY @l @l REPLACE", "MOVE @l %",
-    "SORT @l ALPHA LIMIT 0 # STORE @l", "SORT @l BY a* ALPHA GET b* STORE @l", "SORT_RO @l BY nosort GET a*", NULL};
-#define DOCUMENT "'{\"a\":[#,#],\"s\":\"$$\",\"b\":true,\"n\":#}'"
-static const char *const sets[] = {
-    "SADD @s # # #", "SADD @s _ $ #", "SADD @s _ _", "SREM @s #", "SCARD @s", "SISMEMBER @s #", "SMISMEMBER @s # #",
-    "SMEMBERS @s", "SPOP @s", "SPOP @s 2", "SRANDMEMBER @s #", "SMOVE @s @s #", "SINTER @s @s", "SUNION @s @s",
-    "SDIFF @s @s", "SINTERCARD 2 @s @s", "SINTERSTORE @s @s @s", "SUNIONSTORE @s @s @s", "SDIFFSTORE @s @s @s",
-    "SSCAN @s 0", "PFADD @p # $", "PFCOUNT @p @p", "PFMERGE @p @p", "SORT @s BY nosort STORE @l",
-    "BF.RESERVE @f 0.1 #", "BF.ADD @f $", "BF.MADD @f # $", "BF.INSERT @f CAPACITY 1 ITEMS # $", "BF.EXISTS @f #",
-    "BF.MEXISTS @f # #", "BF.CARD @f", "BF.INFO @f", "BF.DEBUG @f", "BF.SCANDUMP @f #", "BF.LOADCHUNK @f # $",
-    "JSON.SET @j . " DOCUMENT, "JSON.MSET @j . " DOCUMENT " @j . " DOCUMENT, "JSON.MERGE @j . " DOCUMENT,
-    "JSON.SET @j ..n #", "JSON.GET @j", "JSON.MGET @j @j .n", "JSON.DEL @j .a[0]", "JSON.FORGET @j", "JSON.TYPE @j",
-    "JSON.CLEAR @j .a", "JSON.TOGGLE @j .b", "JSON.NUMINCRBY @j .n #.5", "JSON.NUMMULTBY @j .n #", "JSON.RESP @j",
-    "JSON.STRAPPEND @j .s '\"$\"'", "JSON.STRLEN @j .s", "JSON.ARRAPPEND @j .a # #", "JSON.ARRINDEX @j .a #",
-    "JSON.ARRINSERT @j .a 0 #", "JSON.ARRLEN @j .a", "JSON.ARRPOP @j .a", "JSON.ARRTRIM @j .a 1 #", "JSON.OBJLEN @j",
-    "JSON.OBJKEYS @j", "JSON.DEBUG MEMORY @j", NULL};
-static const char *const sorted_sets[] = {
-    "ZADD @z # # #.5 $", "ZADD @z # _ # _", "ZADD @z GT CH # _", "ZINCRBY @z # #", "ZREM @z #", "ZCARD @z",
-    "ZSCORE @z #", "ZMSCORE @z # #", "ZRANK @z #", "ZREVRANK @z #", "ZCOUNT @z 0 #", "ZLEXCOUNT @z - +",
-    "ZRANGE @z 0 #", "ZREVRANGE @z 0 #", "ZRANGEBYSCORE @z 0 #", "ZREVRANGEBYSCORE @z # 0", "ZRANGEBYLEX @z - +",
-    "ZREVRANGEBYLEX @z + -", "ZRANGESTORE @z @z 0 #", "ZRANGESTORE @z @z [# + BYLEX", "ZREMRANGEBYRANK @z # -1",
-    "ZREMRANGEBYSCORE @z # +inf", "ZREMRANGEBYLEX @z [# +", "ZPOPMIN @z", "ZPOPMAX @z 2", "ZMPOP 2 @z @z MIN",
-    "BZPOPMIN @z 1", "BZPOPMAX @z @z 1", "BZMPOP 1 1 @z MAX", "ZRANDMEMBER @z #", "ZSCAN @z 0", "ZUNION 2 @z @s",
-    "ZINTER 2 @z @z", "ZDIFF 2 @z @z", "ZINTERCARD 2 @z @z", "ZUNIONSTORE @z 2 @z @s", "ZINTERSTORE @z 2 @z @z",
-    "ZDIFFSTORE @z 2 @z @z", "GEOADD @z # # #", "GEOPOS @z #", "GEODIST @z # #", "GEOHASH @z #",
-    "GEOSEARCH @z FROMLONLAT # # BYRADIUS #00 km", "GEOSEARCHSTORE @z @z FROMLONLAT # # BYBOX #00 #00 km",
-    "GEORADIUS @z # # #00 km STORE @z", "GEORADIUS_RO @z # # # km", "GEORADIUSBYMEMBER @z # #00 km",
-    "GEORADIUSBYMEMBER_RO @z # # km", NULL};
-static const char *const streams[] = {
-    "XADD @x * f $", "XADD @x * f _", "XADD @x MAXLEN # * f _ g _", "XLEN @x", "XRANGE @x - +", "XREVRANGE @x + -",
-    "XDEL @x ~-0", "XTRIM @x MAXLEN #", "XSETID @x ~-5", "XREAD STREAMS @x 0", "XREAD BLOCK 1 STREAMS @x ~",
-    "XGROUP CREATE @x g% 0 MKSTREAM", "XGROUP CREATE @x g% 0 MKSTREAM", "XGROUP DELCONSUMER @x g% c%",
-    "XGROUP SETID @x g% 0", "XREADGROUP GROUP g% c% COUNT 2 BLOCK 1 STREAMS @x >",
-    "XREADGROUP GROUP g% c% STREAMS @x 0", "XACK @x g% ~-0", "XPENDING @x g%", "XCLAIM @x g% c% # ~-0 FORCE",
-    "XDELEX @x DELREF IDS 1 ~-0", "XACKDEL @x g% ACKED IDS 1 ~-0", "XTRIM @x MAXLEN # ACKED",
-    "XADD @x DELREF MAXLEN # * f $",
-    "XAUTOCLAIM @x g% c% # 0", "XINFO STREAM @x FULL", "COPY @x @x REPLACE", NULL};
-#define COUNT "return(redis.call([[incr]],KEYS[1]))"
-#define COUNT_SHA "c1d017adb6c15e97a450fde286335bc82d8bd988"
-#define APPEND "return(redis.call([[append]],KEYS[1],1))"
-#define APPEND_SHA "9637b8a2e57cc786b4bd942799af590d28af7641"
-#define LIBRARY(body) "\"\\x23\\x21lua name=l%\\nredis.register_function('f%',function(k)" body "end)\""
-static const char *const scripts[] = {
-    "SCRIPT LOAD " COUNT, "FUNCTION LOAD REPLACE " LIBRARY("redis.call('set',k[1],math.random(99)+#)"),
-    "EVAL " APPEND " 1 @", "EVALSHA " COUNT_SHA " 1 @", "EVALSHA " APPEND_SHA " 1 @", "FCALL f% 1 @", "FCALL f% 1 @",
-    "FUNCTION LOAD " LIBRARY("redis.call('setrange',k[1],#000,1)"), "FUNCTION DELETE l%", "FUNCTION FLUSH",
-    "FUNCTION LIST", "FUNCTION DUMP", "FUNCTION RESTORE & REPLACE", "FCALL_RO f% 0", "LOOM.FCALL_FULL f% 1 @",
-    "SCRIPT FLUSH", "SCRIPT EXISTS " COUNT_SHA " " APPEND_SHA, "SCRIPT SHOW " COUNT_SHA,
-    "LOOM.EVALSHA_FULL " COUNT_SHA " 1 @",
-    "EVAL redis.call([[set]],KEYS[1],math.random(999999)) 1 @",
-    "EVAL redis.call([[set]],KEYS[1],redis.call([[keys]],[[*]])[1]or[[0]],[[px]],#1) 1 @",
-    "EVAL redis.call([[set]],KEYS[1],redis.call([[pttl]],ARGV[1])) 1 @ @",
-    "EVAL redis.call([[set]],KEYS[1],redis.sha1hex(cjson.encode(redis.call([[hscan]],ARGV[1],0)))) 1 @ @h",
-    "EVAL redis.call([[set]],KEYS[1],redis.sha1hex(redis.call([[dump]],ARGV[1])or[[]])) 1 @ @h",
-    "EVAL redis.call([[rpush]],KEYS[1],0,unpack(redis.call([[srandmember]],ARGV[1],2))) 1 @l @s",
-    "EVAL_RO return(redis.call([[get]],ARGV[1])) 1 @ @", "EVALSHA_RO $ 0",
-    "LOOM.USERS SET = 0 0 $", "LOOM.USERS SET = 1 1 #", "LOOM.USERS GET #",
-    "EVAL redis.pcall([[incr]],KEYS[1])redis.call([[del]],ARGV[1]) 1 @ @", NULL};
-/* clang-format on */
-static const char *const *const tables[] = {strings, hashes, lists, sets, sorted_sets, streams, scripts};
-#define N_TABLES (sizeof tables / sizeof tables[0])
-#define LONG_VALUE_BYTES 1500
+#define LONG_VALUE_BYTES 1500 /* Three such values make a collection a tree. */
+#define KEYS_PER_TYPE 3
+#define REPEATS_MAX 4
 
 static void mixer_later(struct sim_node *node, uint64_t within_us)
 {
     sim_at(node->sim, 1 + sim_below(node->sim, within_us),
            (struct sim_event){.kind = EVENT_MIXER, .node = node->index, .life = node->life});
-}
-
-static bool has_pattern(const char *name)
-{
-    for (size_t i = 0; i < N_TABLES; i++)
-        for (const char *const *at = tables[i]; *at != NULL; at++)
-            if (strcspn(*at, " ") == strlen(name) && strncasecmp(*at, name, strlen(name)) == 0) return true;
-    return false;
 }
 
 void mixer_start(struct sim_node *node)
@@ -134,8 +31,8 @@ void mixer_start(struct sim_node *node)
     node->mixer.session.authenticated = true;
     if (!node->sim->setup.mixers) return;
     for (size_t i = 0; i < command_count(); i++)
-        if ((command_at(i)->flags & COMMAND_ROUTED) && !has_pattern(command_at(i)->name))
-            sim_wrong(node->sim, "nobody sends '%s': add it to the patterns of mixer.c", command_at(i)->name);
+        if ((command_at(i)->flags & COMMAND_ROUTED) && !examples_cover(command_at(i)))
+            sim_wrong(node->sim, "add an example of %s to %s", command_at(i)->name, EXAMPLES_FILE);
     mixer_later(node, THINK_US);
 }
 
@@ -147,25 +44,83 @@ void mixer_stop(struct sim_node *node)
 
 /* ---- what is sent ---------------------------------------------------------------------------- */
 
-static const char *any_pattern(struct sim *sim, const char *const *table)
+/* type_of() returns the section of an example. The commands for any key belong to the type of their data. */
+static const char *type_of(const struct example *example)
 {
+    const char *type = example->section;
+
+    if (strcmp(type, "keyspace") == 0 && example->n_keys > 0) type = example->keys[0].data->section;
+    return strcmp(type, "keyspace") == 0 ? "strings" : type;
+}
+
+/* Every seed has the common types and one other type: its few commands are not spread over all of them. */
+static bool is_common(const char *type) { return strstr("strings memcached hyperloglog bloom", type) != NULL; }
+
+static const char *type_of_seed(uint64_t seed)
+{
+    const char *types[32];
     size_t n = 0;
 
-    while (table[n] != NULL) n++;
-    /* The first few of a type's table are those that make its values. */
-    const char *pattern = table[sim_below(sim, table != strings && sim_below(sim, 3) == 0 ? 3 : n)];
+    for (const struct example *example = examples_all(); example->text != NULL; example++)
+        if (!is_common(type_of(example)) && type_of(example) == example->section &&
+            (n == 0 || types[n - 1] != example->section)) {
+            ASSERT(n < sizeof types / sizeof *types);
+            types[n++] = example->section;
+        }
+    return types[seed % n];
+}
 
-    if (strcmp(pattern, "FLUSHALL") != 0) return pattern;
+/* any_example() returns an example of the type, or of a common type if that is NULL. */
+static const struct example *any_example(struct sim *sim, const char *type)
+{
+    static size_t n;
+
+    while (examples_all()[n].text != NULL) n++;
+    for (;;) {
+        const struct example *example = &examples_all()[sim_below(sim, n)];
+
+        if (type != NULL ? strcmp(type_of(example), type) == 0 : is_common(type_of(example))) return example;
+    }
+}
+
+static void plan_command(struct sim_mixer *m, struct mixer_step step, const char *command)
+{
+    step.command = command;
+    for (; step.index < (example_is_repeated(command) ? step.n_repeats : 1); step.index++) {
+        ASSERT(m->n < sizeof m->plan / sizeof m->plan[0]);
+        m->plan[m->n++] = step;
+    }
+}
+
+/* The data and the first commands of an example are often left out, so that it also meets whatever the keys hold. */
+static void plan_example(struct sim *sim, struct sim_mixer *m, const struct example *example)
+{
+    struct mixer_step step = {.example = example, .n_repeats = 1 + (uint32_t)sim_below(sim, REPEATS_MAX)};
+    bool is_whole = strncmp(example->commands[0], "MULTI", 5) == 0 || sim_below(sim, 3) != 0;
+
+    /* probe.c checks that every message is one of its own. */
+    if (strcmp(example->subject->name, "publish") == 0) return;
     /* Where nothing is evicted the history of database 0 is checked; elsewhere the store must get full. */
-    return sim->setup.max_items > 0 && sim_below(sim, 8) == 0 ? pattern : "SET @ $";
+    if (strcmp(example->subject->name, "flushall") == 0 && (sim->setup.max_items == 0 || sim_below(sim, 8) != 0))
+        return;
+    for (size_t i = 0; i < sizeof step.key_numbers; i++) step.key_numbers[i] = (uint8_t)sim_below(sim, KEYS_PER_TYPE);
+    for (const struct example_key *key = example->keys; key->name != NULL; key++) {
+        if (sim_below(sim, 3) != 0) continue;
+        step.key = key->name;
+        if (sim_below(sim, 3) == 0) plan_command(m, step, "DEL @");
+        for (uint32_t i = 0; i < key->data->n_commands; i++) plan_command(m, step, key->data->commands[i]);
+    }
+    for (uint32_t i = is_whole ? 0 : example->n_commands - 1; i < example->n_commands; i++)
+        plan_command(m, step, example->commands[i]);
 }
 
 static void mixer_plan(struct sim *sim, struct sim_mixer *m)
 {
-    static const char *const count[] = {"UNWATCH", "SELECT 3",      "WATCH counter", "GET counter",
-                                        "MULTI",   "SET counter ^", "EXEC"};
-    static const char *const own[] = {"UNWATCH", "SELECT 3", "SET ? 1", "WATCH ?", "MULTI", "DEL ?", "EXEC"};
+    static const char *const count[] = {"UNWATCH", "SELECT 3",          "WATCH counter", "GET counter",
+                                        "MULTI",   "SET counter $next", "EXEC"};
+    static const char *const own[] = {"UNWATCH", "SELECT 3", "SET $own 1", "WATCH $own", "MULTI", "DEL $own", "EXEC"};
     uint64_t dice = sim_below(sim, 5);
+    struct mixer_step step = {0};
 
     m->next = m->n = 0;
     m->seen = -1;
@@ -174,41 +129,67 @@ static void mixer_plan(struct sim *sim, struct sim_mixer *m)
     m->own_key = dice == 4 && sim->setup.max_items == 0 ? ++sim->n_own_keys : 0;
     if (m->counts || m->own_key != 0) {
         _Static_assert(sizeof count == sizeof own, "one loop copies either");
-        for (; m->n < sizeof count / sizeof count[0]; m->n++) m->plan[m->n] = (m->counts ? count : own)[m->n];
+        for (size_t i = 0; i < sizeof count / sizeof count[0]; i++) plan_command(m, step, (m->counts ? count : own)[i]);
         return;
     }
-    /* A seed has strings and one other type: its few commands are not spread over all of them. */
-    const char *const *table = tables[sim_below(sim, 3) == 0 ? 0 : 1 + sim->setup.seed % (N_TABLES - 1)];
+    const char *type = sim_below(sim, 3) == 0 ? NULL : type_of_seed(sim->setup.seed);
 
-    m->plan[m->n++] = "SELECT %";
-    if (dice == 1) m->plan[m->n++] = "WATCH @ @";
-    if (dice <= 2) m->plan[m->n++] = "MULTI";
-    for (int i = 0; i < 3; i++) m->plan[m->n++] = any_pattern(sim, table);
-    if (dice <= 2) m->plan[m->n++] = sim_below(sim, 10) == 0 ? "DISCARD" : "EXEC";
+    step.key_numbers[0] = (uint8_t)sim_below(sim, KEYS_PER_TYPE);
+    step.key_numbers[1] = (uint8_t)sim_below(sim, KEYS_PER_TYPE);
+    plan_command(m, step, "SELECT $db");
+    if (dice == 1) plan_command(m, step, "WATCH @string @string2");
+    if (dice <= 2) plan_command(m, step, "MULTI");
+    for (int i = 0; i < 3; i++) plan_example(sim, m, any_example(sim, type));
+    if (dice <= 2) plan_command(m, step, sim_below(sim, 10) == 0 ? "DISCARD" : "EXEC");
 }
 
-static void mixer_fill(struct sim *sim, const struct sim_mixer *m, const char *pattern, char *at)
+static uint64_t users_print(const struct sim_node *node)
 {
-    unsigned long long now_ms = SIM_UNIX_MS + sim->now_us / 1000;
+    const struct metadata_item *users = node->wal_node->groups[0].metadata.users;
+    uint64_t version = 0;
 
-    if (!m->counts && strchr(pattern, '@') != NULL && !session_in_multi(&m->session) && sim_below(sim, 6) == 0)
-        at += sprintf(at, "LOOM.ONCE m%u ", (unsigned)sim_below(sim, 500));
-    for (; *pattern != '\0'; pattern++) {
-        unsigned n = (unsigned)sim_below(sim, 12);
+    return users != NULL && bytes_to_u64(users->name, &version) ? acl_state_fingerprint(version, users->body) : 0;
+}
 
-        if (*pattern == '@') at += sprintf(at, sim_max_groups(sim) > 1 ? "{%c}%u" : "%c%u", m->tag, n % 3);
-        else if (*pattern == '$') at += sprintf(at, "%0*u", n < 4 && sim->setup.chunk_bytes != 1 ? 90 : 1, n);
-        else if (*pattern == '_' && pattern[-1] == ' ')
-            at += sprintf(at, "%0*u", sim->setup.chunk_bytes != 1 ? LONG_VALUE_BYTES : 1, n);
-        else if (*pattern == '#') at += sprintf(at, "%u", n + 1);
-        else if (*pattern == '%') at += sprintf(at, "%u", 1 + n % 2);
-        else if (*pattern == '~') at += sprintf(at, "%llu", now_ms + n * 10);
-        else if (*pattern == '!') at += sprintf(at, "%llu", now_ms / 1000 + 1);
-        else if (*pattern == '^') at += sprintf(at, "%d", m->seen + 1);
-        else if (*pattern == '?') at += sprintf(at, "own%u", m->own_key);
-        else *at++ = *pattern;
-    }
-    *at = '\0';
+/* All data of one section share a few keys, and so does @new, so that the commands of different examples meet. */
+static void put_key(const struct sim_node *node, const char *name, char *to)
+{
+    const struct mixer_step *step = &node->mixer.plan[node->mixer.next];
+    const char *type = step->example != NULL ? type_of(step->example) : "strings";
+
+    for (uint32_t i = 0; step->example != NULL && i < step->example->n_keys; i++)
+        if (strcmp(step->example->keys[i].name, name) == 0) type = step->example->keys[i].data->section;
+    sprintf(to, sim_max_groups(node->sim) > 1 ? "{%c}%u%.3s" : "%c%u%.3s", node->mixer.tag,
+            step->key_numbers[(strchr(name, '2') != NULL) + 2 * (strncmp(name, "@new", 4) == 0)],
+            strcmp(type, "strings") == 0 ? "" : type);
+}
+
+static const char *mixer_lookup(const char *name, void *arg)
+{
+    static char text[LONG_VALUE_BYTES + 1];
+    struct sim_node *node = arg;
+    unsigned long long now_ms = SIM_UNIX_MS + node->sim->now_us / 1000, n = sim_below(node->sim, 12);
+    bool is_short = node->sim->setup.chunk_bytes == 1;
+
+#define IS(text) (strcmp(name, text) == 0)
+    if (name[0] == '@') put_key(node, name, text);
+    else if (IS("$value") || IS("$member"))
+        sprintf(text, "%0*llu", is_short || n > 5 ? 1 : n > 2 ? 90 : LONG_VALUE_BYTES, n % 6);
+    else if (IS("$long")) sprintf(text, "%0*llu", is_short ? 1 : LONG_VALUE_BYTES, n);
+    else if (IS("$i")) sprintf(text, "%llu", n % 6);
+    else if (IS("$count") || IS("$most") || IS("$few") || IS("$capacity") || IS("$token")) sprintf(text, "%llu", n + 1);
+    else if (IS("$bits")) sprintf(text, "%llu99", n + 1);
+    else if (IS("$db") || IS("$home")) sprintf(text, "%llu", 1 + n % 2);
+    else if (IS("$seconds")) return "1";
+    else if (IS("$ms")) sprintf(text, "%llu", n < 9 ? 10 * n + 1 : 100 * n);
+    else if (IS("$unixms")) sprintf(text, "%llu", now_ms + n * 10);
+    else if (IS("$unixtime")) sprintf(text, "%llu", now_ms / 1000 + 1);
+    else if (IS("$users")) sprintf(text, "%llu", (unsigned long long)users_print(node));
+    else if (IS("$next")) sprintf(text, "%d", node->mixer.seen + 1);
+    else if (IS("$own")) sprintf(text, "own%u", node->mixer.own_key);
+    else return NULL;
+#undef IS
+    return text;
 }
 
 /* ---- what is answered ------------------------------------------------------------------------ */
@@ -226,7 +207,7 @@ static void mixer_hears(struct sim_node *node)
 {
     struct sim *sim = node->sim;
     struct sim_mixer *m = &node->mixer;
-    const char *pattern = m->plan[m->next++];
+    const char *pattern = m->plan[m->next++].command;
     char output[sizeof m->dump] = "";
     size_t bytes = node->reply.bytes - node->reply.start;
 
@@ -234,12 +215,10 @@ static void mixer_hears(struct sim_node *node)
         memcpy(output, node->reply.at + node->reply.start, bytes < sizeof output ? bytes : sizeof output - 1);
     if (strstr(output, "ERR forwarded command refused") != NULL)
         sim_wrong(sim, "%s: %s: %s", node->name, pattern, output);
-    bool dumps = strcmp(pattern, "DUMP @") == 0 || strcmp(pattern, "FUNCTION DUMP") == 0;
-
-    if (dumps && output[0] == '$' && output[1] != '-' &&
-        reply_waiting(&node->reply) < (*pattern == 'D' ? 32 : sizeof output)) {
-        m->dump_bytes = (size_t)atoi(output + 1);
-        memcpy(m->dump, strchr(output, '\n') + 1, m->dump_bytes);
+    if (m->next < m->n && strstr(m->plan[m->next].command, "$reply") != NULL) {
+        /* Inside MULTI, and after a long reply, the next command gets an earlier one. */
+        if (output[0] != '+' && reply_waiting(&node->reply) == bytes && bytes < sizeof output)
+            memcpy(m->dump, output, m->dump_bytes = bytes);
     } else if (strcmp(pattern, "GET counter") == 0) {
         if (output[0] == '$') m->seen = atoi(strchr(output, '\n') + 1);
         else m->next = m->n;
@@ -285,14 +264,6 @@ static bool mixer_block(void *arg, struct call *call, size_t offset)
     return true;
 }
 
-static uint64_t users_print(const struct sim_node *node)
-{
-    const struct metadata_item *users = node->wal_node->groups[0].metadata.users;
-    uint64_t version = 0;
-
-    return users != NULL && bytes_to_u64(users->name, &version) ? acl_state_fingerprint(version, users->body) : 0;
-}
-
 static struct permissions *few_permissions(void)
 {
     static const char text[] = "few ~*[01]* %R~* +@all -append";
@@ -305,8 +276,8 @@ static struct permissions *few_permissions(void)
 void mixer_event(struct sim_node *node)
 {
     struct sim_mixer *m = &node->mixer;
-    struct loom_slice argv[32];
-    char line[400 + 2 * LONG_VALUE_BYTES], print[24];
+    struct loom_slice argv[64];
+    char token[16];
 
     if (!thread_can_run(&node->threads[0])) {
         mixer_later(node, THINK_US);
@@ -316,12 +287,16 @@ void mixer_event(struct sim_node *node)
         mixer_plan(node->sim, m);
         m->own_term = own_term(node);
     }
-    mixer_fill(node->sim, m, m->plan[m->next], line);
-    const struct execute_item item = {(uint32_t)inline_split(line, strlen(line), argv), argv, NULL};
+    const struct mixer_step *step = &m->plan[m->next];
+    char *line = example_expand(step->command, &(struct example_values){mixer_lookup, node, step->key, step->n_repeats,
+                                                                        step->index, slice_of(m->dump, m->dump_bytes)});
+    bool is_once = strchr(step->command, '@') != NULL && !session_in_multi(&m->session) && sim_below(node->sim, 6) == 0;
 
-    for (uint32_t i = 0; i < item.argc; i++)
-        if (slice_is(argv[i], "&")) argv[i] = slice_of(m->dump, m->dump_bytes);
-        else if (slice_is(argv[i], "=")) argv[i] = slice_of(print, bytes_from_u64(print, users_print(node)));
+    argv[0] = slice_of_text("LOOM.ONCE");
+    argv[1] = slice_of(token, (size_t)sprintf(token, "m%u", (unsigned)sim_below(node->sim, 500)));
+    const struct execute_item item = {(uint32_t)inline_split(line, strlen(line), argv + 2) + 2 * is_once,
+                                      argv + 2 * !is_once, NULL};
+
     /* Every other node's scripts are refused some keys and commands: its replicas must refuse the same. */
     m->session.permissions = node->index % 2 == 1 ? few_permissions() : NULL;
     reply_begin(&node->reply, 2, 0);

@@ -76,7 +76,12 @@ struct sim_client { /* A simulated client (client.c). */
 struct sim_mixer { /* A client that sends every kind of command (mixer.c). */
     struct session session;
     struct request *request; /* Pending request. */
-    const char *plan[8];
+    struct mixer_step {
+        const char *command, *key; /* As for example_expand(). */
+        const struct example *example;
+        uint32_t n_repeats, index;
+        uint8_t key_numbers[4]; /* The keys that stand for @data, @data2, @new and @new2. */
+    } plan[64];
     uint32_t next, n;
     char tag;          /* Hash tag of the plan's keys. */
     bool counts;       /* True if the plan increments the counter. */

@@ -1,17 +1,20 @@
 """This module has the clients that run all the time. Each yields the number of seconds until its next step."""
+import collections
 import importlib
 import itertools
+import re
 import time
 
 from compare_redis import TYPES, Differs
 
+from kit.command_examples import EXAMPLES, Values, with_reply
 from kit.oracle import piece
 from kit.pressure import MIB, noise
 from randomized import workload
 from randomized.client import failed, is_transient, is_unknown
 from randomized.commands import SESSIONS
 from randomized.comparison import compare_with_valkey, drawn
-from randomized.configurations import FLUSHED, MAIN, MODELED, QUEUE, SCRATCH
+from randomized.configurations import FLUSHED, MAIN, MODELED, OTHER_SCRATCH, QUEUE, SCRATCH
 from randomized.model import Document, Register, now
 
 SET_ALL = "for _, key in ipairs(KEYS) do redis.call('SET', key, ARGV[1]) end return {ok = 'OK'}"
@@ -189,15 +192,36 @@ def other_commands(run, client):
     rng = client.rng
     for session in itertools.cycle(rng.sample(SESSIONS, len(SESSIONS))):
         client.pipeline(SCRATCH, drawn(any_generator(rng), 15))
-        tag, reply = f"{{{rng.randrange(20)}}}", None
+        tag = f"{{{rng.randrange(20)}}}"
         for words in session:
-            previous = reply[-1] if reply and isinstance(reply, list) else reply
-            reply = client.ask(SCRATCH, *(previous if word == "PREVIOUS" else tag + word if word[0] == "@" else word
-                                          for word in words))
-            if is_transient(reply):
+            if is_transient(client.ask(SCRATCH, *(tag + word if word[0] == "@" else word for word in words))):
                 break
         client.close()
         yield 0.3
+
+
+@workload
+def examples(run, client):
+    """Sends an example of each data command in turn. Its keys may still hold the data of earlier examples."""
+    rng, by_name = client.rng, collections.defaultdict(list)
+    for example in EXAMPLES:
+        # The operations flush all databases and take snapshots, and check the results.
+        if not re.search("FLUSHALL|BGSAVE", example.text):
+            by_name[example.names[0]].append(example)
+    for name in itertools.cycle(rng.sample(sorted(by_name), len(by_name))):
+        example, ms = rng.choice(by_name[name]), rng.choice((20, 50, 1000, 100_000))
+        values = Values(rng.choice((4, 4, 12)), f"{{{rng.randrange(20)}}}", home=SCRATCH, db=OTHER_SCRATCH, newcas="",
+                        ms=ms, seconds=ms // 1000 or 1)
+        if rng.random() < 0.8:
+            stale = [("DEL", values.prefix + key) for key in ("new", "new2", *example.data)]
+            client.pipeline(SCRATCH, stale + [call for key in example.data for call in values.create(key)])
+        reply = None
+        for call in (call for command in example.commands for call in values.expand(command)):
+            if is_transient(reply := client.ask(SCRATCH, *with_reply(call, reply))):
+                break
+        if len(example.commands) > 1 or name in ("select", "watch") or rng.random() < 0.2:
+            client.close()
+        yield 0.03
 
 
 @workload
