@@ -30,10 +30,6 @@ def in_db(node, db):
     return wire
 
 
-def info(wire, name):
-    return wire.ask("INFO", "cluster").split(f"\n{name}:".encode())[1].split(b"\r")[0].decode()
-
-
 def scan_all(wire):
     cursor, found = wire.ask("SCAN", 0, "COUNT", 7)
     while cursor != b"0":
@@ -113,9 +109,9 @@ def test_transactions_with_16_groups(scene):
     for node in cluster.nodes:
         with node.wire(limit_s=60) as wire, node.wire(limit_s=60) as other:
             check_without_keys(wire)
-            assert info(wire, "loom_cluster_cross_slot_commands") == "3"
-            assert info(wire, "loom_cluster_cross_slot_last_command") == "blpop"
-            assert abs(int(info(wire, "loom_cluster_cross_slot_last_time")) - time.time()) < 3600
+            assert wire.info("cluster")["loom_cluster_cross_slot_commands"] == 3
+            assert wire.info("cluster")["loom_cluster_cross_slot_last_command"] == "blpop"
+            assert abs(wire.info("cluster")["loom_cluster_cross_slot_last_time"] - time.time()) < 3600
             assert wire.ask("CONFIG", "SET", "cluster.exec_by_group", "true") == "OK"
             check_by_group(wire)
             check_watch(wire, other)

@@ -14,11 +14,6 @@ pytestmark = pytest.mark.slow
 MIB = 1 << 20
 
 
-def info_number(node, name):
-    with node.wire() as wire:
-        return int(wire.ask("INFO", "everything").split(f"\n{name}:".encode())[1].split()[0])
-
-
 def write(wire, prefix, n, size):
     for first in range(0, n, 100):
         writes = [("SET", f"{prefix}{i}", value(i, size)) for i in range(first, first + 100)]
@@ -39,7 +34,7 @@ def test_memory_limit_and_readiness(scene):
         write(wire, "new", 100, 1000)
 
         def used():
-            return [info_number(node, "used_memory_dataset") for node in cluster.nodes]
+            return [node.info()["used_memory_dataset"] for node in cluster.nodes]
         until(lambda: 1.8 * MIB < max(used()) <= 2 * MIB, lambda: f"the fullest node to be at its limit: {used()}")
         assert wire.ask("EXISTS", *(f"new{i}" for i in range(100))) >= 98
 
@@ -84,9 +79,9 @@ def test_the_smallest_backend_counts(scene):
         until(lambda: cluster.name(0) not in cluster.status(1)["leaders"], "the small node to lead nothing")
         write(wire, "old", 8000, 4000)
         write(wire, "new", 100, 4000)
-        until(lambda: info_number(small, "used_memory_dataset") <= 4 * MIB, "the small node to be within its limit")
+        until(lambda: small.info()["used_memory_dataset"] <= 4 * MIB, "the small node to be within its limit")
         assert wire.ask("EXISTS", *(f"new{i}" for i in range(100))) >= 98
-        assert info_number(small, "evicted_keys") > 0
+        assert small.info()["evicted_keys"] > 0
         assert wire.ask("DBSIZE") > 2000
 
 
@@ -105,6 +100,6 @@ def test_cold_keys_make_way_for_a_smaller_backend(scene):
         cluster.start(0, **options[0])
         small = cluster.ready().nodes[0]
         until(lambda: wire.ask("DBSIZE") < 3100, "the leader to evict what the small node cannot hold", 60)
-        until(lambda: info_number(small, "used_memory_dataset") <= 4 * MIB, "the small node to be within its limit")
+        until(lambda: small.info()["used_memory_dataset"] <= 4 * MIB, "the small node to be within its limit")
         assert wire.ask("EXISTS", *(f"new{i}" for i in range(100))) >= 90
         assert wire.ask("DBSIZE") > 1500

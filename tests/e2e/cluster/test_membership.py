@@ -5,7 +5,6 @@ import shutil
 import pytest
 
 from kit.cluster import Cluster
-from kit.containers import figures
 from kit.loomctl import declined, run, rows, tool
 from kit.until import until
 from kit.wire import command
@@ -179,6 +178,6 @@ def test_a_stopping_node_does_not_restart_to_adopt_the_number_of_groups(scene):
         until(lambda: "shutdown 1/" in node.log(), "the shutdown to begin")
         cluster.resume(0)
         until(lambda: "peer connected" in node.log(), "the nodes to meet")
-        began_s = figures(cluster.nodes[0])["uptime_in_seconds"]
-        until(lambda: figures(cluster.nodes[0])["uptime_in_seconds"] > began_s + 1, "some ticks of the cluster thread")
+        began_s = cluster.nodes[0].info()["uptime_in_seconds"]
+        until(lambda: cluster.nodes[0].info()["uptime_in_seconds"] > began_s + 1, "some ticks of the cluster thread")
     assert node.ended(30) == 0 and "restarting" not in node.log()

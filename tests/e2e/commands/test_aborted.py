@@ -10,7 +10,6 @@ from kit.cache_cluster import cache_cluster
 from kit.cluster import Cluster
 from kit.modes import at_the_leader, in_memory, on, with_a_wal
 from kit.pressure import MIB
-from kit.tier import info
 from kit.until import until
 from kit.wire import command
 
@@ -81,9 +80,9 @@ def test_a_rollback_frees_the_space_into_which_a_string_has_grown(start):
 def test_a_rollback_shrinks_the_index_again(scene):
     wire = scene.node(server__transaction_max="4MiB", storage__partitions=1).wire()
     fill(wire, 6000, "v")
-    before = info(wire, "used_memory_dataset")
+    before = wire.info()["used_memory_dataset"]
     assert wire.ask("EVAL", "for i = 1, 1e9 do redis.call('set', i, '') end", 0).startswith(ROLLED_BACK)
-    assert info(wire, "used_memory_dataset") < before * 1.05
+    assert wire.info()["used_memory_dataset"] < before * 1.05
 
 
 @on(in_memory, slow=[with_a_wal])
@@ -122,8 +121,8 @@ def test_a_full_tier_evicts_nothing_for_a_script_that_is_still_running(start, tm
                  storage__max_stored="16MiB", server__transaction_max="4MiB", server__threads=2,
                  server__command_timeout="300ms").wire()
     fill(wire, 1200, os.urandom(27_000))
-    until(lambda: info(wire, "used_memory") <= 15 << 19 and info(wire, "storage_failing") == 0
-          and info(wire, "storage_bytes") <= info(wire, "storage_capacity") * 15 // 16, "the tier to settle")
+    until(lambda: wire.info()["used_memory"] <= 15 << 19 and wire.info()["storage_failing"] == 0
+          and wire.info()["storage_bytes"] <= wire.info()["storage_capacity"] * 15 // 16, "the tier to settle")
     before = wire.ask("DBSIZE")
     script = "for i = 1, 8 do redis.call('setrange', i, 4e5, 'x') end while true do end"
     assert before < 1200 and all("had no effect" in wire.ask("EVAL", script, 0) for _ in range(3))
@@ -210,7 +209,7 @@ def without_eviction(start, limit):
 
 def leave_available(wire, n_bytes):
     """Lowers the limit of the process until about this much memory is available."""
-    limit_bytes = info(wire, "process_memory_max") - info(wire, "mem_available") + n_bytes
+    limit_bytes = wire.info()["process_memory_max"] - wire.info()["mem_available"] + n_bytes
     assert wire.ask("CONFIG", "SET", "server.process_memory_max", limit_bytes) == "OK"
 
 

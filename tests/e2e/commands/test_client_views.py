@@ -25,19 +25,15 @@ PROBE = ("SENTINEL", "MASTERS")
 LIBRARY = ("CLIENT", "SETINFO", "LIB-NAME", "SE.Redis-aspnet")
 
 
-def info(wire, *sections):
-    return dict(line.split(":", 1) for line in wire.ask("INFO", *sections).decode().splitlines() if ":" in line)
-
-
 def view(node, *earlier_commands):
     """Returns the mode and the role that a new connection sees after the commands. INFO and HELLO must agree."""
     with node.wire() as wire:
         for words in earlier_commands:
             assert not isinstance(wire.ask(*words), Refused), words
-        fields, hello = info(wire), as_map(wire.ask("HELLO"))
+        fields, hello = wire.info(), as_map(wire.ask("HELLO"))
     assert (hello["mode"], hello["role"]) == (fields["redis_mode"], fields["role"].replace("slave", "replica"))
     assert ("master_host" in fields) == (fields["role"] == "slave")
-    assert fields["cluster_enabled"] == "1" and "sentinel_masters" not in fields
+    assert fields["cluster_enabled"] == 1 and "sentinel_masters" not in fields
     return f"{hello['mode']} {hello['role']}"
 
 
@@ -98,11 +94,11 @@ def check_leader_change(cluster):
     """Only the clients that would keep the old roles are disconnected, at the new leader and at a replica."""
     nodes = cluster.nodes[1::2]
     sees_master, sees_replica, plain = ([node.wire() for node in nodes] for _ in range(3))
-    assert all(wire.ask(*PROBE) and info(wire)["role"] == "master" for wire in sees_master)
+    assert all(wire.ask(*PROBE) and wire.info()["role"] == "master" for wire in sees_master)
     for node in nodes:
         set_view(node, "raft")
     assert all(wire.ask(*PROBE) for wire in sees_replica)
-    assert all(info(wire)["role"] == "slave" for wire in sees_replica + plain)
+    assert all(wire.info()["role"] == "slave" for wire in sees_replica + plain)
     lead(cluster, 1)
     assert all(wire.is_closed() for wire in sees_replica)
     assert all(wire.ask("PING") == "PONG" for wire in sees_master + plain)
@@ -125,11 +121,11 @@ def test_mode_and_role(scene):
 
     with reader.wire() as earlier, reader.wire() as sees_replica:
         assert earlier.ask(*PROBE) and isinstance(earlier.ask("CLUSTER", "NODES"), Refused)
-        assert sees_replica.ask(*PROBE) and sees_replica.ask("READONLY") and info(sees_replica)["role"] == "slave"
+        assert sees_replica.ask(*PROBE) and sees_replica.ask("READONLY") and sees_replica.info()["role"] == "slave"
         tool("cluster", "groups", 2, "--yes", port=leader.port)
         until(lambda: len(cluster.status(3)["leaders"]) == 2, "the split")
         assert sees_replica.is_closed()  # Until now, the node would also disconnect a new client that sees a replica.
-        assert (info(earlier)["redis_mode"], info(earlier)["role"]) == ("standalone", "master")
+        assert (earlier.info()["redis_mode"], earlier.info()["role"]) == ("standalone", "master")
     cluster.ready()
     check_several_groups(reader)
 
@@ -145,10 +141,10 @@ def test_cache_mode(scene):
 # ---- the Sentinel port ----
 
 def check_is_sentinel(wire, master_port, n_replicas, n_sentinels):
-    fields, hello = info(wire), as_map(wire.ask("HELLO"))
+    fields, hello = wire.info(), as_map(wire.ask("HELLO"))
     assert fields["redis_mode"] == hello["mode"] == "sentinel" and "role" not in fields | hello
     assert wire.ask("ROLE") == [b"sentinel", [b"mymaster"]]
-    master = info(wire, "sentinel")["master0"]
+    master = wire.info("sentinel")["master0"]
     assert master.startswith("name=mymaster,status=ok,")
     assert master.endswith(f":{master_port},slaves={n_replicas},sentinels={n_sentinels}")
     assert int(wire.ask("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1]) == master_port
@@ -169,7 +165,7 @@ def test_sentinel_port_is_protected_like_the_client_port(scene, tls):
         assert wire.ask("ROLE")[0] == b"sentinel"
     if tls == "off":
         with node.wire() as wire:
-            assert wire.ask("AUTH", "secret") == "OK" and info(wire)["redis_mode"] == "standalone"
+            assert wire.ask("AUTH", "secret") == "OK" and wire.info()["redis_mode"] == "standalone"
     else:
         with Wire(port) as wire, contextlib.suppress(Closed, ConnectionError):
             assert wire.ask("AUTH", "secret") != "OK"

@@ -7,12 +7,8 @@ from kit.until import until
 from kit.wire import command
 
 
-def info(wire, section):
-    return dict(line.split(":", 1) for line in wire.ask("INFO", section).decode().splitlines() if ":" in line)
-
-
 def wait_expired(wire, n):
-    until(lambda: int(info(wire, "stats")["expired_fields"]) == n, f"{n} fields to expire")
+    until(lambda: wire.info("stats")["expired_fields"] == n, f"{n} fields to expire")
 
 
 def fields(n):
@@ -51,7 +47,7 @@ def test_clients_are_notified(scene, start):
     assert [listener.reply()[1:] for _ in range(2)] == [[b"__keyevent@0__:hexpired", b"all"],
                                                         [b"__keyevent@0__:del", b"all"]]
     wait_expired(wire, n_expired + 3)
-    assert info(wire, "stats")["expired_keys"] == "0"
+    assert wire.info("stats")["expired_keys"] == 0
 
 
 @pytest.mark.timeout(120)
@@ -70,7 +66,7 @@ def test_memory_is_returned(scene, start):
 def test_volatile_policies_keep_the_hash(scene, start):
     wire = start().wire()
     assert wire.ask("HSETEX", "hash", "EX", 900, *fields(1)) == 1 and wire.ask("SET", "string", 1, "EX", 900) == "OK"
-    assert info(wire, "keyspace")["db0"].startswith("keys=2,expires=1,")
+    assert wire.info("keyspace")["db0"].startswith("keys=2,expires=1,")
     assert wire.ask("CONFIG", "SET", "maxmemory-policy", "volatile-lru", "maxmemory", 1) == "OK"
     until(lambda: wire.ask("EXISTS", "string") == 0, "the key with a TTL to be evicted")
     assert wire.ask("SET", "more", 1).startswith("OOM") and wire.ask("EXISTS", "hash") == 1
@@ -92,4 +88,4 @@ def test_after_a_restart(scene):
         until(lambda wire=wire: all(wire.ask("MEMORY", "USAGE", key) < 5000 for key in ("snapshot", "wal")),
               "the fields to be removed")
         wait_expired(wire, 2000)
-        assert info(wire, "keyspace")["db0"].startswith("keys=4,expires=0,")
+        assert wire.info("keyspace")["db0"].startswith("keys=4,expires=0,")

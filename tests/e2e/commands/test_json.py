@@ -16,7 +16,7 @@ from kit.redis_client import client
 from kit.row_service import RowService
 from kit.settle import settle
 from kit.small_edits import LIMIT_BYTES
-from kit.tier import BACKENDS, info, on_disk
+from kit.tier import BACKENDS, on_disk
 from kit.transfer import FAR_MS, do, rdb_payload
 from kit.until import until
 from kit.wire import command
@@ -189,10 +189,10 @@ def test_a_document_takes_a_fifth_more_than_its_text_at_most(scene):
     sizes += [size + 1 for size in sizes[:25]] + [(31 << 10) + 1]
     durable = Durable(scene, **NO_SYNC)
     with durable.start().wire() as wire:
-        empty_bytes = info(wire, "used_memory_dataset")
+        empty_bytes = wire.info()["used_memory_dataset"]
         store(wire, {f"document:{size}": b'"%s"' % (b"x" * (size - 2)) for size in sizes})
         check_sizes(wire, sizes)
-        assert info(wire, "used_memory_dataset") - empty_bytes < 1.2 * sum(sizes) and save(wire) == "OK"
+        assert wire.info()["used_memory_dataset"] - empty_bytes < 1.2 * sum(sizes) and save(wire) == "OK"
     durable.stop()
     with durable.start().wire() as wire:
         check_sizes(wire, sizes)
@@ -203,10 +203,10 @@ def test_a_document_takes_a_fifth_more_than_its_text_at_most(scene):
 def test_the_resident_memory_of_documents(scene, size):
     node, keys = scene.node(storage__partitions=4), range((128 << 20) // size)
     with node.wire() as wire:
-        empty_bytes = info(wire, "used_memory_rss")
+        empty_bytes = wire.info()["used_memory_rss"]
         store(wire, dict.fromkeys(keys, document(size)))
-        until(lambda: wire.ask("MEMORY", "PURGE") and info(wire, "used_memory_rss") - empty_bytes < 1.2 * (128 << 20),
-              lambda: f"less than {(info(wire, 'used_memory_rss') - empty_bytes) / (128 << 20)} of the text")
+        until(lambda: wire.ask("MEMORY", "PURGE") and wire.info()["used_memory_rss"] - empty_bytes < 1.2 * (128 << 20),
+              lambda: f"less than {(wire.info()['used_memory_rss'] - empty_bytes) / (128 << 20)} of the text")
 
 
 def test_a_small_change_logs_a_few_bytes(scene):
@@ -280,7 +280,7 @@ def test_the_tier_and_a_warm_start(scene, backend):
         store(wire, documents)
         do(wire, *(("JSON.MSET", key, "$.first", 1, key, "$.last", 1) for key in documents))
         documents = {key: text.replace(b":0", b":1") for key, text in documents.items()}
-        assert wire.ask("JSON.MGET", *documents, ".last") == [b"1"] * 200 and info(wire, "storage_reads") > 50
+        assert wire.ask("JSON.MGET", *documents, ".last") == [b"1"] * 200 and wire.info()["storage_reads"] > 50
         for key, text in list(documents.items())[4:40]:  # The heap rounds 1,001 bytes up most.
             assert wire.ask("JSON.GET", key) == text and wire.ask("MEMORY", "USAGE", key) <= 1.35 * len(text), key
     life.stop()

@@ -32,10 +32,6 @@ def transaction(wire, *commands):
     return [wire.reply() for _ in range(len(commands) + 2)][-1]
 
 
-def fact(wire, name):
-    return int(wire.ask("INFO").decode().split(f"\n{name}:")[1].split()[0])
-
-
 def in_order(listeners, publishers, n):
     """Checks that every subscriber receives all small and large messages of each publisher, in order."""
     def publish(k, wire):
@@ -117,12 +113,12 @@ def test_a_slow_subscriber_is_closed_and_an_idle_one_is_not(scene):
             return counts[-1] == 1
         until(is_cut_off, "the slow subscriber to be closed")
         assert slow.is_closed() and "server.subscriber_buffer_max" in node.log()
-        assert (fact(wire, "pubsub_closed_clients"), fact(wire, "pubsub_clients")) == (1, 1)
+        assert (wire.info()["pubsub_closed_clients"], wire.info()["pubsub_clients"]) == (1, 1)
         assert wire.is_closed(), "a client that is not subscribed is closed as idle"
     with node.wire() as wire:
         assert wire.ask("PUBLISH", "c", "still") == 1 and quick.reply()[2] == b"still"
         assert wire.ask("CLIENT", "KILL", "TYPE", "pubsub") == 1 and quick.is_closed()
-        until(lambda: fact(wire, "pubsub_channels") == 0, "its channel to go")
+        until(lambda: wire.info()["pubsub_channels"] == 0, "its channel to go")
         assert "too long" in wire.ask("SUBSCRIBE", "x" * 65_536) and "too long" in wire.ask("PUBLISH", "x" * 65_536, "")
 
 
@@ -140,7 +136,7 @@ def test_ten_thousand_subscribers_and_a_hundred_thousand_patterns(scene):
         crowd[-1].sendall(command("SUBSCRIBE", "user:77:news"))
     patterns.send(command("PSUBSCRIBE", *(f"user:{i}:*" for i in range(100_000))))
     assert [patterns.reply() for _ in range(100_000)][-1] == [b"psubscribe", b"user:99999:*", 100_000]
-    until(lambda: fact(wire, "pubsub_clients") == 10_001, "all to have subscribed")
+    until(lambda: wire.info()["pubsub_clients"] == 10_001, "all to have subscribed")
     assert [wire.ask("PUBLISH", "user:77:news", text) for text in ("one", "two")] == [10_001] * 2
     assert [patterns.reply()[1::2] for _ in range(2)] == [[b"user:77:*", b"one"], [b"user:77:*", b"two"]]
     expected = (b"*3\r\n$9\r\nsubscribe\r\n$12\r\nuser:77:news\r\n:1\r\n"
@@ -158,7 +154,7 @@ def test_a_durable_node(scene):
     durable.kill()
     assert not any(b"not in the log" in segment.read_bytes() for segment in durable.segments())
     wire = durable.start().wire()
-    assert wire.ask("GET", "kept") == b"1" and fact(wire, "pubsub_delivered_messages") == 0
+    assert wire.ask("GET", "kept") == b"1" and wire.info()["pubsub_delivered_messages"] == 0
 
 
 def test_redis_py(scene):
@@ -180,8 +176,8 @@ def all_hear_each_other(wires):
         for k in range(len(wires)):
             def is_heard(wire=wire, k=k):
                 refused = isinstance(wire.ask("PUBLISH", "probe", ""), Refused)
-                return not refused and fact(wires[k], "pubsub_delivered_messages") > before
-            before = fact(wires[k], "pubsub_delivered_messages")
+                return not refused and wires[k].info()["pubsub_delivered_messages"] > before
+            before = wires[k].info()["pubsub_delivered_messages"]
             until(is_heard, "a message to get through")
 
 

@@ -35,12 +35,8 @@ def start(scene, mode, **options):
     return Durable(scene, **options).start() if mode == "wal" else scene.node(**options)
 
 
-def statistic(wire, section, name):
-    return wire.ask("INFO", section).split(name.encode() + b":")[1].split()[0].decode()
-
-
 def conflicts(wire):
-    return int(statistic(wire, "stats", "script_lock_conflicts"))
+    return wire.info("stats")["script_lock_conflicts"]
 
 
 @contextlib.contextmanager
@@ -66,10 +62,10 @@ def test_other_threads_serve_other_keys_while_a_script_loops(scene, mode):
                 assert other.ask("MGET", *free) == [b"1"] * 15
             if mode == "memory":
                 # Each thread must survive its periodic maintenance, which the removal of these keys proves.
-                expired = int(statistic(others[0], "stats", "expired_keys"))
+                expired = others[0].info("stats")["expired_keys"]
                 script = "for _, key in ipairs(KEYS) do redis.call('psetex', '{' .. key .. '}', 1, 1) end return %d"
                 assert others[0].ask("EVAL", script % len(keys), len(free), *free) == len(keys)
-                until(lambda n=expired: int(statistic(others[1], "stats", "expired_keys")) >= n + 9, "keys to expire")
+                until(lambda n=expired: others[1].info("stats")["expired_keys"] >= n + 9, "keys to expire")
                 assert all(other.ask("GET", HIGH) == b"1" for other in others)
     assert runner.ask("GET", MIDDLE) == b"1" and conflicts(runner) == 0
 
@@ -93,7 +89,7 @@ def test_a_full_cache_evicts_around_a_looping_script(scene):
     with looping(node, runner, killer, "", key_in(0), MIDDLE):
         for tag in (key_in(i) for i in range(1, 16) if i != 8):
             assert set(ask_all(writer, [("SET", f"{{{tag}}}{i}", value) for i in range(300)])) == {"OK"}
-        assert int(statistic(writer, "stats", "evicted_keys")) > 0
+        assert writer.info("stats")["evicted_keys"] > 0
         assert writer.ask("SET", HIGH, "v" * 1_000_000) == "OK" and "OOM" in writer.ask("SETRANGE", HIGH, 9 << 20, "v")
 
 
@@ -121,7 +117,7 @@ def test_a_script_that_runs_again_does_nothing_twice(scene, pauses, mode):
         assert channels == [b"__keyevent@0__:keymiss", b"__keyevent@0__:incrby", b"news"][:3 if n else 1]
         shown = list(itertools.takewhile(lambda line: '"end"' not in line, iter(monitor.reply, None)))
         assert sum(" lua]" in line for line in shown) == (4 if n else 2), shown
-    assert other.ask("GET", HIGH) == b"2" and statistic(other, "commandstats", "cmdstat_incr").startswith("calls=2,")
+    assert other.ask("GET", HIGH) == b"2" and other.info("commandstats")["cmdstat_incr"].startswith("calls=2,")
 
 
 @pytest.mark.pause_points
@@ -138,7 +134,7 @@ def test_a_read_only_script_that_meets_an_uncommitted_write_reports_nothing_twic
             pauses.wait(COMMIT)
         until(lambda: conflicts(other) == 1, "the conflict")
     assert writer.reply() == "OK" and runner.reply() == b"7"
-    assert statistic(other, "commandstats", "cmdstat_exists").startswith("calls=1,")
+    assert other.info("commandstats")["cmdstat_exists"].startswith("calls=1,")
     node.stop()
     assert node.log().count("at the pause") == 1
 
@@ -272,7 +268,7 @@ def take_turns(node, n_scripts):
         wire, most = node.wire(), 0
         for i in range(n_scripts):
             assert wire.ask("EVAL", script, 1, f"{{{client}:{i}}}", random.randbytes(4000)) is None
-            most = max(most, int(statistic(wire, "memory", "used_memory")))
+            most = max(most, wire.info("memory")["used_memory"])
         return most
     with concurrent.futures.ThreadPoolExecutor(12) as pool:
         return max(pool.map(run, range(12)))

@@ -8,7 +8,6 @@ from redis.sentinel import Sentinel
 from kit import node_js
 from kit.cluster import Cluster
 from kit.durable import Durable
-from kit.login import info
 from kit.modes import in_memory, on, with_a_wal
 from kit.until import until
 from kit.wire import command
@@ -53,16 +52,16 @@ def test_reads_during_a_pause_of_writes(scene, start):
     sha, other = wire.ask("SCRIPT", "LOAD", reads), wire.ask("SCRIPT", "LOAD", "return 1 -- no-writes")
     assert wire.ask("EVAL", reads, 0) == wire.ask("EVALSHA", sha, 0) == wire.ask("FCALL", "reads", 0) == 1
     assert [wire.ask(*words) for words in (["MULTI"], ["EVALSHA", sha, 0], ["EXEC"])][-1] == [1]
-    expired = info(admin, "expired_keys")
+    expired = admin.info()["expired_keys"]
     until(lambda: wire.ask("GET", "brief") is None, "the key to be hidden")
-    assert info(admin, "expired_keys") == expired
+    assert admin.info()["expired_keys"] == expired
     held = [("EVAL", "#!lua\nreturn 1", 0), ("EVALSHA", other, 0), ("FCALL", "writes", 0), ("PFCOUNT", "h")]
     waiting = [node.wire() for _ in held]
     for each, words in zip(waiting, held):
         each.send(command(*words))
-    until(lambda: info(admin, "blocked_clients") == len(held), "the commands to wait")
+    until(lambda: admin.info()["blocked_clients"] == len(held), "the commands to wait")
     assert admin.ask("CLIENT", "UNPAUSE") == "OK" and [each.reply() for each in waiting] == [1, 1, 1, 0]
-    until(lambda: info(admin, "expired_keys") == 1, "the key to be removed")
+    until(lambda: admin.info()["expired_keys"] == 1, "the key to be removed")
 
 
 @on(in_memory, with_a_wal)
@@ -90,7 +89,7 @@ def test_quit_ends_subscriptions_and_tracking_before_its_reply(scene):
         wire = node.wire()
         assert wire.ask("CLIENT", "TRACKING", "ON") == "OK" and wire.ask("SUBSCRIBE", "news")[2] == 1
         assert wire.ask("QUIT") == "OK"
-        assert (admin.ask("PUBLISH", "news", "x"), info(admin, "tracking_clients")) == (0, 0)
+        assert (admin.ask("PUBLISH", "news", "x"), admin.info()["tracking_clients"]) == (0, 0)
 
 
 def test_kill_and_list_by_filters(scene):

@@ -11,7 +11,7 @@ from kit.doctor import finding, findings
 from kit.durable import Durable, ask_all, save
 from kit.loomctl import ctl
 from kit.pressure import MIB
-from kit.tier import BACKENDS, fill, info, on_disk, present
+from kit.tier import BACKENDS, fill, on_disk, present
 from kit.until import until
 
 PARTITIONS = {2: 16, 8: 32, 16: 64}
@@ -45,7 +45,7 @@ def test_a_lowered_limit_holds_as_much_with_many_threads(scene, setting, policy)
     for n_threads, n_partitions in (2, 16), (64, 256):
         wire = scene.node(server__threads=n_threads, storage__max_memory="2GiB", eviction__policy=policy).wire()
         assert partitions(wire) == n_partitions and wire.ask("CONFIG", "SET", setting, "320KiB") == "OK"
-        figures.append((info(wire, "used_memory"), miss_ratio(wire, 15000, "v" * 24), -wire.ask("DBSIZE"),
+        figures.append((wire.info()["used_memory"], miss_ratio(wire, 15000, "v" * 24), -wire.ask("DBSIZE"),
                         -largest_value(wire)))
     assert all(many <= few + 0.02 * abs(few) for few, many in zip(*figures)), figures
 
@@ -163,10 +163,10 @@ def test_many_threads_allow_no_more_groups_and_keep_a_share(scene):
     for setting, limit, figure in ("storage.max_items", 4096, "items"), ("storage.max_memory", MIB // 2, "used_memory"):
         assert wire.ask("CONFIG", "SET", setting, limit) == "OK"
         assert set(ask_all(wire, [("SET", i, "v" * 100) for i in range(5000)])) == {"OK"}
-        until(lambda: info(wire, figure) <= limit, "the shares to apply")
+        until(lambda: wire.info()[figure] <= limit, "the shares to apply")
         for first in range(0, 2000, 200):
             ask_all(wire, [("SET", f"{setting}{i}", "v" * 100) for i in range(first, first + 200)])
-            assert 0.95 * limit <= info(wire, figure) <= 1.02 * limit
+            assert 0.95 * limit <= wire.info()[figure] <= 1.02 * limit
 
 
 @pytest.mark.long

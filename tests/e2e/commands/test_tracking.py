@@ -18,10 +18,6 @@ pytestmark = pytest.mark.races
 STEADY = {"server__threads": 2, "persistence__sync": "never"}
 
 
-def fact(wire, name):
-    return int(wire.ask("INFO").decode().split(f"\n{name}:")[1].split()[0])
-
-
 class Reader:
     """A Reader is a RESP3 client with a local cache, like those of client libraries."""
 
@@ -124,12 +120,12 @@ def test_the_table_is_bounded(scene):
     node = scene.node(tracking__max_keys=10, tracking__max_memory="64KiB")
     reader, wire = Reader(node), node.wire()
     reader.fetch([b"%d" % i for i in range(25)])
-    assert set(reader.news()) == {str(i) for i in range(15)} and fact(wire, "tracking_total_keys") == 10
+    assert set(reader.news()) == {str(i) for i in range(15)} and wire.info()["tracking_total_keys"] == 10
     reader.fetch([b"%9999d" % i for i in range(10)])
     reader.news()
-    assert fact(wire, "tracking_used_memory") <= 65536 and fact(wire, "tracking_total_keys") == len(reader.cache)
+    assert wire.info()["tracking_used_memory"] <= 65536 and wire.info()["tracking_total_keys"] == len(reader.cache)
     reader.wire.close()
-    until(lambda: fact(wire, "tracking_used_memory") == fact(wire, "tracking_clients") == 0, "the table to be empty")
+    until(lambda: wire.info()["tracking_used_memory"] == wire.info()["tracking_clients"] == 0, "the table to be empty")
 
 
 def comes_before_the_ok(reader, writer, n):
@@ -218,7 +214,7 @@ def test_a_history(scene, start):
     node = start(server__threads=3)
     with History([node] * 2, [node] * 2) as history:
         history.goes_on(600)
-    assert fact(node.wire(), "tracking_wait_timeouts") == 0, "replies have waited for each other"
+    assert node.wire().info()["tracking_wait_timeouts"] == 0, "replies have waited for each other"
 
 
 def leader_of(cluster):
@@ -322,7 +318,7 @@ def troubled(scene, n_nodes, n_rounds):
         history.goes_on(50)
         cluster.kill(leader_of(cluster))
         history.goes_on(50)
-    assert sum(fact(node.wire(), "tracking_cache_drops") for node in cluster.nodes if node) > 0
+    assert sum(node.wire().info()["tracking_cache_drops"] for node in cluster.nodes if node) > 0
     cluster.stop_all()
 
 
@@ -349,7 +345,7 @@ def test_a_flush_leaves_a_large_table_to_the_background(scene):
     assert writer.reply() == "OK" and b"tracking_total_keys:0" not in writer.reply()
     assert reader.news() == [None] and reader.ask("GET", 199_999) is None
     assert writer.ask("SET", 199_998, "v") == "OK"
-    until(lambda: fact(writer, "tracking_total_keys") == 1, "the flushed keys to leave the table")
+    until(lambda: writer.info()["tracking_total_keys"] == 1, "the flushed keys to leave the table")
     assert writer.ask("SET", 199_999, "v") == "OK" and reader.news() == ["199999"]
 
 

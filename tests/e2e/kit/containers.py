@@ -1,6 +1,5 @@
 """This module runs the nodes of each mode in containers, with the default limits, and fills them."""
 import random
-import re
 
 import pytest
 
@@ -65,7 +64,7 @@ class Containers:
 
 
 def fill_up(node, n_nodes=1):
-    write(node, "filler", 10_000, figures(node)["maxmemory"] * n_nodes * 17 // 16)
+    write(node, "filler", 10_000, node.info()["maxmemory"] * n_nodes * 17 // 16)
     return node
 
 
@@ -74,12 +73,6 @@ def full_node(scene, mib, **options):
     if where.sanitized():
         pytest.skip("a sanitizer has its own allocator")
     return fill_up(scene.node(server__process_memory_max=f"{mib}MiB", **options))
-
-
-def figures(node):
-    with node.wire() as wire:
-        info = wire.ask("INFO", "everything").decode()
-    return {name: int(n) for name, n in re.findall(r"^(\w+):(-?\d+)\r", info, re.M)}
 
 
 def write(node, prefix, value_bytes, total_bytes, *options, touches=False, pipeline_bytes=2 * MIB):

@@ -8,7 +8,3 @@ def login(node, name, password="x"):
     wire = node.wire()
     assert (said := wire.ask("AUTH", name, password)) == "OK", said
     return wire
-
-
-def info(wire, name):
-    return int(wire.ask("INFO", "everything").decode().split(f"\n{name}:")[1].split()[0])

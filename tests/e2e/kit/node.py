@@ -113,6 +113,11 @@ class Node:
         with self.place:
             return Wire(self.port, **{"tls": self.tls, **how})
 
+    def info(self, *sections):
+        """Calls Wire.info() on a new connection."""
+        with self.wire() as wire:
+            return wire.info(*sections)
+
     def http(self, path, port=None):
         """Sends an HTTP GET request and returns (status, body)."""
         url = f"http{'s' if self.https else ''}://127.0.0.1:{port or self.health_port}{path}"

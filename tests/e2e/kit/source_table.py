@@ -56,7 +56,4 @@ class Table(Postgres):
 
 def total(nodes, field):
     """Returns the sum of an INFO field over the running nodes."""
-    def of(node):
-        with node.wire() as wire:
-            return int(wire.ask("INFO", "everything").decode().split(f"\n{field}:")[1].split()[0])
-    return sum(of(node) for node in nodes if node is not None)
+    return sum(node.info()[field] for node in nodes if node is not None)

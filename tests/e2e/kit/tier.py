@@ -1,6 +1,5 @@
 """This module starts and fills nodes that have a storage backend."""
 import hashlib
-import re
 
 from kit import where
 from kit.durable import ask_all
@@ -45,7 +44,3 @@ def present(wire, keys, size=4000):
     for i, said in found.items():
         assert said is None or said == value(i, size), f"{i}: {said[:100]}"
     return [i for i, said in found.items() if said is not None]
-
-
-def info(wire, field):
-    return int(re.search(rf"^{field}:(\d+)", wire.ask("INFO", "all").decode(), re.MULTILINE)[1])

@@ -3,6 +3,7 @@
 Replies are returned as str (simple strings), bytes (bulk strings), int, None, list or dict (RESP3). An error reply is
 returned as Refused and is not raised, so that tests can inspect its text.
 """
+import re
 import select
 import socket
 import struct
@@ -22,6 +23,12 @@ def command(*words):
         word = word if isinstance(word, bytes) else str(word).encode()
         out.append(b"$%d\r\n%s\r\n" % (len(word), word))
     return b"".join(out)
+
+
+def parse_info(reply):
+    """Returns {field: value} for a reply of INFO. An integer becomes an int, and any other value stays a str."""
+    fields = (line.split(":", 1) for line in reply.decode(errors="replace").split("\r\n") if ":" in line)
+    return {name: int(value) if re.fullmatch(r"-?\d+", value) else value for name, value in fields}
 
 
 class Wire:
@@ -93,6 +100,12 @@ class Wire:
     def ask(self, *words):
         self.send(command(*words))
         return self.reply()
+
+    def info(self, *sections):
+        """Returns the fields of INFO, as parse_info() does."""
+        reply = self.ask("INFO", *sections)
+        assert not isinstance(reply, Refused), reply
+        return parse_info(reply)
 
     def is_over(self):
         """Returns True if the server has closed the connection. Call it only when no reply is outstanding."""

@@ -3,7 +3,7 @@ from kit.durable import Durable, ask_all
 from kit.loomctl import tool
 from kit.memcached import responses_at
 from kit.scene import free_port
-from kit.tier import fill, info, on_disk, value
+from kit.tier import fill, on_disk, value
 from kit.until import until
 
 WRITES = [("MC.SET", "k", 1, 7, 0), ("MC.STORE", "k", 0, 0, 0, "APPEND"), ("MC.ARITH", "k", 1),
@@ -38,12 +38,12 @@ def test_set_and_delete_read_nothing_from_a_storage_backend(scene):
     with scene.node(**on_disk(scene.directory / "values"), eviction__policy="fifo").wire() as wire:
         assert set(ask_all(wire, [("MC.SET", key, value(0), 7, 0) for key in "abcd"])) == {"OK"}
         fill(wire, range(2000))
-        until(lambda: info(wire, "storage_cold_keys") > 500, "values on the disk")
+        until(lambda: wire.info()["storage_cold_keys"] > 500, "values on the disk")
         assert wire.ask("MC.SET", "a", "new", 0, 0) == "OK" and wire.ask("MC.DELETE", "b") == "OK"
-        assert info(wire, "storage_reads") == 0
+        assert wire.info()["storage_reads"] == 0
         assert wire.ask("MC.STORE", "c", "x", 0, 0, "APPEND")[0] == len(value(0)) + 1
         assert [wire.ask("MC.GET", key) for key in "cd"] == [[value(0) + b"x", 7], [value(0), 7]]
-        assert info(wire, "storage_reads") == 2 and info(wire, "storage_locked_reads") == 0
+        assert wire.info()["storage_reads"] == 2 and wire.info()["storage_locked_reads"] == 0
 
 
 def test_the_text_login(scene):

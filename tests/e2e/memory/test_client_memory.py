@@ -14,17 +14,12 @@ from kit.until import until
 from kit.wire import Closed, command
 
 
-def info(node, field):
-    with node.wire() as wire:
-        return int(re.search(rf"^{field}:(\d+)", wire.ask("INFO").decode(), re.M)[1])
-
-
 def setting(wire, name):
     return wire.ask("CONFIG", "GET", name)[1].decode()
 
 
 def await_evictions(node, n):
-    until(lambda: info(node, "evicted_clients") == n, f"{n} evicted clients")
+    until(lambda: node.info()["evicted_clients"] == n, f"{n} evicted clients")
 
 
 def assert_deep_pipelines_work(node):
@@ -37,8 +32,8 @@ def assert_deep_pipelines_work(node):
             wire.reply()
             for i in range(n):
                 assert wire.reply() == value and wire.reply() == i + 1
-    assert info(node, "evicted_clients") == 0
-    until(lambda: info(node, "mem_clients_charged") == 0, "all charges to be returned")
+    assert node.info()["evicted_clients"] == 0
+    until(lambda: node.info()["mem_clients_charged"] == 0, "all charges to be returned")
 
 
 def test_deep_pipelines_work(scene):
@@ -73,7 +68,7 @@ def assert_peaks_within_limit(cluster):
         pytest.skip("a sanitizer adds its own memory to the peak of the process")
     for node in cluster.nodes:
         peak_kib = int(re.search(r"VmHWM:\s*(\d+)", pathlib.Path(f"/proc/{node.process.pid}/status").read_text())[1])
-        assert peak_kib << 10 < info(node, "process_memory_max"), node.port
+        assert peak_kib << 10 < node.info()["process_memory_max"], node.port
 
 
 @pytest.mark.slow
@@ -186,7 +181,7 @@ def test_every_kind_of_memory_counts(scene):
             subscriber.ask("SUBSCRIBE", "c")
             until(lambda: wire.ask("PUBLISH", "c", b"m" * MIB) == 0, "the subscriber to be evicted")
         await_evictions(node, len(requests) + 1)
-    until(lambda: info(node, "mem_clients_charged") == 0, "all charges to be returned")
+    until(lambda: node.info()["mem_clients_charged"] == 0, "all charges to be returned")
 
 
 @pytest.mark.slow
@@ -199,7 +194,7 @@ def test_stalled_client_is_evicted_only_if_memory_is_needed(scene):
             assert wire.ask("SET", "k", b"v" * 10_000) == "OK"
             wire.send(command("GET", "k") * n)
         await_evictions(tight, 1)
-        assert len(other.ask("EXEC")) == 130 and info(spare, "allocator_allocated") < 64 * MIB
+        assert len(other.ask("EXEC")) == 130 and spare.info()["allocator_allocated"] < 64 * MIB
         assert all(len(kept.reply()) == 10_000 for _ in range(20_000))
 
 
@@ -246,7 +241,7 @@ def test_threads_follow_the_cpu_quota(scene):
 
 def assert_survives(node):
     pressure.press(node.wire)
-    assert info(node, "evicted_clients") > 0
+    assert node.info()["evicted_clients"] > 0
 
 
 @pytest.mark.slow
@@ -268,7 +263,7 @@ def test_survives_short_commands_of_many_clients_in_256_mib(scene):
         with contextlib.suppress(Closed, OSError):
             wire.reply()
         wire.close()
-    until(lambda: info(node, "mem_clients_charged") == 0, "all charges to be returned")
+    until(lambda: node.info()["mem_clients_charged"] == 0, "all charges to be returned")
 
 
 @pytest.mark.long

@@ -10,7 +10,7 @@ import socket
 import pytest
 
 from kit import where
-from kit.containers import MODES, Containers, figures, full_node, value_of
+from kit.containers import MODES, Containers, full_node, value_of
 from kit.modes import at_the_leader
 from kit.pki import Authority
 from kit.preload import preloaded
@@ -149,7 +149,7 @@ def woken_clients(node, wire):
             wires = [stack.enter_context(node.wire(receive_bytes=32768)) for _ in range(60)]
             for i, one in enumerate(wires):
                 one.send(command(*command_of(i)) + command("ECHO", i))
-            until(lambda: figures(node)["blocked_clients"] == 60, "the clients to block")
+            until(lambda: node.info()["blocked_clients"] == 60, "the clients to block")
             assert not isinstance(wire.ask(*write), Refused)
             replies = list(threads.map(lambda one: (one.reply(), one.reply()), wires))
         assert [echo for _, echo in replies] == [b"%d" % i for i in range(60)]
@@ -203,17 +203,17 @@ def test_clients_that_read_wait_their_turn(scene, mode, mib):
     with nodes[0].wire() as wire:
         for one in BURSTS:
             one(nodes[0], wire)
-            assert [figures(node)["evicted_clients"] for node in nodes] == [0] * len(nodes), one.__name__
-    until(lambda: figures(nodes[0])["mem_clients_charged"] == 0, "all charges to be returned")
+            assert [node.info()["evicted_clients"] for node in nodes] == [0] * len(nodes), one.__name__
+    until(lambda: nodes[0].info()["mem_clients_charged"] == 0, "all charges to be returned")
 
 
 @pytest.mark.slow
 def test_the_advisor_leaves_a_small_node_the_memory_for_uploads(scene):
     allow_many_clients()
     node, = Containers(scene, "wal", 88, eviction__policy="lru").fill()
-    until(lambda: figures(node)["advisor_memory"] > 0, "the advisor to begin")
+    until(lambda: node.info()["advisor_memory"] > 0, "the advisor to begin")
     uploads_of_many_arguments(node, None)
-    assert figures(node)["evicted_clients"] == 0
+    assert node.info()["evicted_clients"] == 0
 
 
 @pytest.mark.slow
@@ -225,7 +225,7 @@ def test_clients_that_never_read_make_way_for_one_that_waits(scene):
         for _ in range(20):
             send_only(stack.enter_context(node.wire(receive_bytes=4096)), command("MGET", *["k"] * 500))
         until(lambda: wire.ask("CLIENT", "LIST").count(b"cmd=mget") == 20, "all of them to be ahead in the queue")
-        assert wire.ask("MGET", *["k"] * 10) == [VALUE] * 10 and figures(node)["evicted_clients"] == 0
+        assert wire.ask("MGET", *["k"] * 10) == [VALUE] * 10 and node.info()["evicted_clients"] == 0
         assert wire.ask("MGET", *["k"] * 700) == [VALUE] * 700 and wire.ask("DBSIZE") == n_keys
 
 
@@ -244,7 +244,7 @@ def test_a_slow_reader_is_not_taken_for_stalled_among_many_clients(scene):
         for _ in range(1500):
             assert slow.reply() == VALUE
             select.select([wire.socket], [], [], 0.012)  # This sets the pace while the other client waits.
-        assert wire.reply() == [VALUE] * 400 and figures(node)["evicted_clients"] == 0
+        assert wire.reply() == [VALUE] * 400 and node.info()["evicted_clients"] == 0
 
 
 @pytest.mark.timing
@@ -268,10 +268,10 @@ def test_a_slow_upload_loses_its_reservation(scene):
     request = command("RPUSH", "list", *[VALUE] * 1300)
     with node.wire() as slow, node.wire() as wire, concurrent.futures.ThreadPoolExecutor(1) as thread:
         slow.send(request[:MIB // 2])
-        until(lambda: figures(node)["mem_clients_charged"] >= MIB // 2, "the beginning of the upload")
+        until(lambda: node.info()["mem_clients_charged"] >= MIB // 2, "the beginning of the upload")
         reply, rest = thread.submit(wire.ask, "SET", "k", b"x" * MIB), iter(request[MIB // 2:])
         until(lambda: slow.send(bytes([next(rest)])) or reply.done(), "the other upload", 7)
-        assert reply.result() == "OK" and figures(node)["evicted_clients"] == 0
+        assert reply.result() == "OK" and node.info()["evicted_clients"] == 0
 
 
 @pytest.mark.parametrize("tls", [False, True])
@@ -300,7 +300,7 @@ def test_an_admitted_upload_waits_if_the_memory_runs_out(scene, n_sent, tls):
         assert wire.ask("CONFIG", "SET", "server.process_memory_max", "256MiB") == "OK"
         other.send(other_request[-2:])
         upload.send(request[n_sent + 100_000:])
-        assert other.reply() == "OK" and upload.reply() == 60 and figures(node)["evicted_clients"] == 0
+        assert other.reply() == "OK" and upload.reply() == 60 and node.info()["evicted_clients"] == 0
 
 
 def test_a_subscriber_is_not_closed_for_larger_ones(scene):
@@ -313,7 +313,7 @@ def test_a_subscriber_is_not_closed_for_larger_ones(scene):
         wire.send((command("PUBLISH", "bulk", b"x" * 900) + command("PUBLISH", "news", "x")) * 60)
         assert [wire.reply() for _ in range(120)][1::2] == [1] * 60
         assert [small.reply() for _ in range(60)] == [[b"message", b"news", b"x"]] * 60
-        until(lambda: figures(node)["evicted_clients"] > 0, "large subscribers to be evicted")
+        until(lambda: node.info()["evicted_clients"] > 0, "large subscribers to be evicted")
 
 
 def test_a_crowd_of_pipelines_is_evicted_when_it_exceeds_the_budget(scene):
@@ -377,7 +377,7 @@ def waiting(node, wire, *words, then_get=False):
     with node.wire(receive_bytes=4096) as hog, node.wire() as probe:
         assert hog.ask("SET", "k", VALUE) == "OK"
         hog.send(command("MGET", *["k"] * 1500))
-        until(lambda: figures(node)["mem_clients_charged"] > 8 * MIB, "the unread reply")
+        until(lambda: node.info()["mem_clients_charged"] > 8 * MIB, "the unread reply")
         assert probe.ask("CONFIG", "RESETSTAT") == "OK"
         wire.send(command(*words) + command("GET", "y") * then_get)
         if then_get:
@@ -445,7 +445,7 @@ def test_no_input_waits_for_a_stalled_disk(scene):
         stack.callback(switch.unlink)
         for i in range(90):
             stack.enter_context(node.wire()).send(command("SET", i, value_of(i, 60_000)))
-        until(lambda: figures(node)["mem_clients_charged"] > 4 * MIB, "the writes to pile up")
+        until(lambda: node.info()["mem_clients_charged"] > 4 * MIB, "the writes to pile up")
         assert wire.ask("SET", "new", VALUE).startswith("MISCONF") and wire.ask("EXISTS", *["k"] * 1000) == 1000
 
 
@@ -514,7 +514,7 @@ def test_a_stream_read_that_waits_is_answered_after_a_half_close(scene):
         entries = [[wire.ask("XADD", "events", "*", "f", VALUE), [b"f", VALUE]] for _ in range(400)]
         with waiting(node, wire, "XREAD", "STREAMS", "events", 0):
             wire.socket.shutdown(socket.SHUT_WR)
-            figures(node)  # The only I/O thread has now seen the end of the input.
+            node.info()  # The only I/O thread has now seen the end of the input.
         assert wire.reply() == [[b"events", entries]]
 
 
@@ -574,7 +574,7 @@ def test_a_read_does_not_wait_for_paused_writes(scene):
         writers = [stack.enter_context(node.wire()) for _ in range(5)]
         for n, writer in enumerate(writers, 1):
             writer.send(command("SET", n, b"x" * 2 * MIB))
-            until(lambda n=n: figures(node)["blocked_clients"] == n, "the write to be paused")
+            until(lambda n=n: node.info()["blocked_clients"] == n, "the write to be paused")
         assert wire.ask("MGET", *["k"] * 400) == [VALUE] * 400 and wire.ask("CLIENT", "UNPAUSE") == "OK"
         assert [writer.reply() for writer in writers] == ["OK"] * 5
 
@@ -620,11 +620,11 @@ def test_a_pipeline_of_reads_that_never_fit_is_not_repeated(scene):
         for _ in range(20):
             wire.ask("RPUSH", "list", *[VALUE] * 100)
         assert wire.ask("LLEN", "list") == 2000
-    other, _, owner = sorted(nodes, key=lambda node: figures(node)["keyspace_hits"])
+    other, _, owner = sorted(nodes, key=lambda node: node.info()["keyspace_hits"])
     with other.wire() as wire:
         wire.send(command("LRANGE", "list", 0, -1) * 10 + command("SET", "a", 1))
         assert all("reply" in wire.reply() for _ in range(10)) and wire.reply() == "OK"
-        n_runs = figures(owner)["keyspace_hits"]
+        n_runs = owner.info()["keyspace_hits"]
         assert 10 < n_runs < 30
         assert "reply" in wire.ask("LRANGE", "list", 0, -1)
-        assert figures(owner)["keyspace_hits"] > n_runs + 1, "the next pipeline is retried again"
+        assert owner.info()["keyspace_hits"] > n_runs + 1, "the next pipeline is retried again"

@@ -14,13 +14,9 @@ LIMIT = 64 * MIB
 FIELDS = [word for i in range(40) for word in (f"field{i}", "v" * 150)]
 
 
-def figure(wire, name):
-    return int(wire.ask("INFO").split(b"\n%s:" % name.encode())[1].split()[0])
-
-
 def resident(node, wire, field="VmRSS"):
     if where.sanitized():
-        return figure(wire, "arena_used_bytes") + figure(wire, "arena_fragmented_bytes")
+        return wire.info()["arena_used_bytes"] + wire.info()["arena_fragmented_bytes"]
     with open(f"/proc/{node.process.pid}/status", encoding="ascii") as status:
         return int(status.read().split(field + ":")[1].split()[0]) * 1024
 
@@ -41,7 +37,7 @@ def drift(start, phases):
     with node.wire() as wire:
         for phase, (name, *rest) in enumerate(phases):
             for_keys(wire, range(LIMIT * 3 // 2 // (sum(map(len, rest)) + 40)), name, f"{phase}:", *rest)
-        assert figure(wire, "used_memory_dataset") > 0.9 * LIMIT
+        assert wire.info()["used_memory_dataset"] > 0.9 * LIMIT
         assert resident(node, wire, "VmHWM") < 1.25 * LIMIT + 32 * MIB
         assert node.metrics()["loomcache_compaction_moves_total"] > 0
 
@@ -64,7 +60,7 @@ def delete_most(scene, n_keys, name, *rest, **options):
         kept = [f"k{i:08d}" for i in range(0, n_keys, 8)][::20]
         dumps = [wire.ask("DUMP", key) for key in kept]
         for_keys(wire, [i for i in range(n_keys) if i % 8], "DEL", "k")
-        live = figure(wire, "used_memory_dataset")
+        live = wire.info()["used_memory_dataset"]
         until(lambda: resident(node, wire) < 1.5 * live + 32 * MIB, "the resident memory to fall")
         assert [wire.ask("DUMP", key) for key in kept] == dumps
 
@@ -95,7 +91,7 @@ def test_timers_of_expiring_fields_move_too(scene):
     with node.wire() as wire:
         for_keys(wire, range(n_keys), "HSETEX", prefix, "EX", 3600, "FIELDS", 1, "f", "v")
         for_keys(wire, [i for i in range(n_keys) if i % 8], "DEL", prefix)
-        live = figure(wire, "used_memory_dataset")
+        live = wire.info()["used_memory_dataset"]
         until(lambda: resident(node, wire) < 1.5 * live + 32 * MIB, "the resident memory to fall")
         for_keys(wire, range(0, n_keys, 8), "HSETEX", prefix, "PX", 1, "FIELDS", 1, "f", "v")
         until(lambda: wire.ask("DBSIZE") == 0, "the moved timers to fire")
@@ -117,7 +113,7 @@ def test_one_large_collection_shrinks(scene):
             wire.ask("HSET", "h", *[word for i in range(first, first + 200) for word in (i, value)])
         for first in range(0, 60000, 2000):
             wire.ask("HDEL", "h", *[i for i in range(first, first + 2000) if i % 8])
-        live = figure(wire, "used_memory_dataset")
+        live = wire.info()["used_memory_dataset"]
         until(lambda: resident(node, wire) < 1.5 * live + 32 * MIB, "the resident memory to fall")
         assert wire.ask("HVALS", "h") == [value.encode()] * 7500
 
@@ -128,6 +124,6 @@ def test_activedefrag_is_the_redis_name(scene):
         assert wire.ask("CONFIG", "SET", "activedefrag", "no") == "OK"
         for_keys(wire, range(20000), "SET", "k", "v" * 900)
         for_keys(wire, [i for i in range(20000) if i % 8], "DEL", "k")
-        assert figure(wire, "compaction_moves") == 0 and figure(wire, "arena_fragmented_bytes") > 12 * MIB
+        assert wire.info()["compaction_moves"] == 0 and wire.info()["arena_fragmented_bytes"] > 12 * MIB
         assert wire.ask("CONFIG", "SET", "activedefrag", "yes") == "OK"
-        until(lambda: figure(wire, "arena_fragmented_bytes") < 8 * MIB, "compaction to resume")
+        until(lambda: wire.info()["arena_fragmented_bytes"] < 8 * MIB, "compaction to resume")

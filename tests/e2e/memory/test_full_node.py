@@ -7,7 +7,7 @@ import threading
 import pytest
 
 from kit import where
-from kit.containers import NOISE, Containers, figures, write
+from kit.containers import NOISE, Containers, write
 from kit.durable import save
 from kit.pressure import MIB
 from kit.settle import settle
@@ -22,7 +22,7 @@ LOGGED = ("wal", "replicated", "sharded")
 def full(scene, mode, mib, **options):
     nodes = Containers(scene, mode, mib, **options)
     write(nodes.nodes[0], "k", 3000, mib * MIB * (3 if mode == "cache" else 1), touches=True)
-    assert all(figures(node)["evicted_keys"] > 0 for node in nodes.nodes)
+    assert all(node.info()["evicted_keys"] > 0 for node in nodes.nodes)
     return nodes
 
 
@@ -67,7 +67,7 @@ def test_writes_wait_during_snapshots_with_a_member_down(scene, mode):
         for value_bytes, mib in ((30_000, 200), (MIB, 200), (100, 8), (300_000, 100)):
             write_through_all(nodes, value_bytes, mib)
             # The pre-images stop at a sixteenth of the data, plus those of the running batches.
-            assert all(figures(node).get("rdb_last_cow_size", 0) < 20 * MIB for node in nodes.nodes if node)
+            assert all(node.info().get("rdb_last_cow_size", 0) < 20 * MIB for node in nodes.nodes if node)
 
 
 def beside(nodes, i, *args):

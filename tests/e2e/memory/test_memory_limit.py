@@ -14,10 +14,6 @@ LIMIT = 4 * MIB
 B = "{a}b"  # This key is in the same partition as "a", which is the harder case.
 
 
-def figure(wire, name):
-    return int(wire.ask("INFO").split(b"\n%s:" % name.encode())[1].split()[0])
-
-
 def write(wire, n, *rest, prefix="k"):
     one = command("SET", prefix + "#" * 8, *rest).replace(b"#" * 8, b"%08d")
     for first in range(0, n, 500):
@@ -27,7 +23,7 @@ def write(wire, n, *rest, prefix="k"):
 
 
 def within_limit(wire, limit=LIMIT):
-    until(lambda: figure(wire, "used_memory_dataset") <= limit, "the limit to hold")
+    until(lambda: wire.info()["used_memory_dataset"] <= limit, "the limit to hold")
 
 
 def fill(wire):
@@ -150,4 +146,4 @@ def test_a_growing_reply_stays_within_the_process_limit(scene):
     assert all(one.is_closed(200) for one in greedy)
     with open(f"/proc/{node.process.pid}/status", encoding="ascii") as status:
         peak_bytes = int(status.read().split("VmHWM:")[1].split()[0]) * 1024
-    assert where.sanitized() or peak_bytes < figure(wire, "process_memory_max") - 8 * MIB  # The reserve stays free.
+    assert where.sanitized() or peak_bytes < wire.info()["process_memory_max"] - 8 * MIB  # The reserve stays free.

@@ -4,15 +4,11 @@ import subprocess
 import pytest
 
 from kit import where
-from kit.cluster import Cluster, as_map
+from kit.cluster import Cluster
 from kit.until import until
 from kit.wire import Refused, command
 
 pytestmark = pytest.mark.races
-
-
-def info(wire, name):
-    return wire.ask("INFO", "everything").decode().split(f"\n{name}:")[1].split()[0]
 
 
 def fill(wire, names, *more):
@@ -23,7 +19,7 @@ def fill(wire, names, *more):
 
 def swap(wire, *words):
     assert wire.ask("PLUGIN", "SWAP", "eviction", *words) == "OK"
-    until(lambda: info(wire, "eviction_swap_left") == "0", "the entries to be moved")
+    until(lambda: wire.info()["eviction_swap_left"] == 0, "the entries to be moved")
 
 
 def test_the_new_policy_begins_with_the_old_ones_order(scene):
@@ -32,7 +28,7 @@ def test_the_new_policy_begins_with_the_old_ones_order(scene):
         fill(wire, range(n))
         assert wire.ask("TOUCH", *range(100)) == 100
         swap(wire, "fifo")
-        assert wire.ask("DBSIZE") == n and info(wire, "eviction_policy") == "fifo"
+        assert wire.ask("DBSIZE") == n and wire.info()["eviction_policy"] == "fifo"
         fill(wire, range(n, n + 100))
         assert wire.ask("EXISTS", *range(100)) == 100 and wire.ask("EXISTS", *range(100, 200)) == 0
 
@@ -46,7 +42,7 @@ def test_through_every_policy_under_writes(scene):
             assert wire.ask("CONFIG", "SET", "eviction.policy", name) == "OK"
             fill(wire, range(i * 100, i * 100 + 300), "EX", 1000)
         swap(wire, "s3fifo", "small_ratio", "0.2")
-        assert wire.ask("DBSIZE") == 5000 and info(wire, "evicted_keys") == "0"
+        assert wire.ask("DBSIZE") == 5000 and wire.info()["evicted_keys"] == 0
         assert wire.ask("CONFIG", "GET", "eviction.s3fifo.small_ratio")[1] == b"0.2"
 
 
@@ -56,7 +52,7 @@ def test_volatile_policies_take_only_what_expires(scene):
             fill(wire, (f"kept{i}" for i in range(900)))
             assert wire.ask("CONFIG", "SET", "maxmemory-policy", name) == "OK"
             assert wire.ask("CONFIG", "GET", "maxmemory-policy")[1] == name.encode()
-            assert info(wire, "maxmemory_policy") == name
+            assert wire.info()["maxmemory_policy"] == name
             assert wire.ask("SET", "saved", "v", "EX", 10) == "OK" and wire.ask("PERSIST", "saved") == 1
             assert wire.ask("SET", "doomed", "v") == "OK" and wire.ask("EXPIRE", "doomed", 1000) == 1
             assert set(fill(wire, range(1000), "EX", 5000)) == {"OK"}
@@ -75,7 +71,7 @@ def test_redis_names_by_file_and_by_config_set(scene):
             ini = scene.file("node.ini", f"[eviction]\npolicy = {name}\n[storage]\nmax_items = 100\n")
             with scene.node(ini).wire() as started:
                 for wire in (running, started):
-                    assert info(wire, "maxmemory_policy") == name and info(wire, "eviction_policy") == ours
+                    assert wire.info()["maxmemory_policy"] == name and wire.info()["eviction_policy"] == ours
                     assert wire.ask("FLUSHALL") == "OK" and (fill(wire, range(300))[-1] == "OK") == evicts, name
 
 
@@ -109,12 +105,12 @@ def test_refusals_change_nothing_and_the_file_follows(scene):
         assert "invalid name" in wire.ask("PLUGIN", "LOAD", "/lib/x.so")
         assert wire.ask("PLUGIN", "LOAD", "eviction_arc.so") == "OK"
         assert "path = other" in wire.ask("CONFIG", "SET", "exporter.prometheus.path", "other")
-        assert info(wire, "maxmemory_policy") == "allkeys-lru"
+        assert wire.info()["maxmemory_policy"] == "allkeys-lru"
         swap(wire, "lfu", "samples", 9)
         assert wire.ask("CONFIG", "SET", "eviction.lfu.samples", 11) == "OK" and wire.ask("CONFIG", "REWRITE") == "OK"
     node.stop()
     with scene.node(ini).wire() as wire:
-        assert info(wire, "eviction_policy") == "lfu" and wire.ask("CONFIG", "GET", "maxmemory-samples")[1] == b"11"
+        assert wire.info()["eviction_policy"] == "lfu" and wire.ask("CONFIG", "GET", "maxmemory-samples")[1] == b"11"
 
 
 def test_a_rewritten_file_loads_what_clients_have_loaded(scene):
@@ -129,7 +125,7 @@ def test_a_rewritten_file_loads_what_clients_have_loaded(scene):
     node.stop()
     assert "\nload = eviction_lru.so, v1.0_random.so\n" in ini.read_text(), ini.read_text()
     with scene.node(ini).wire() as wire:
-        assert info(wire, "eviction_policy") == "random_c"
+        assert wire.info()["eviction_policy"] == "random_c"
 
 
 def swap_all(cluster, *words):
@@ -160,5 +156,5 @@ def test_a_cluster_node_after_node(scene):
         until(lambda: wire.ask("DBSIZE") <= 500, "the limit to hold")
     for node in cluster.nodes:
         with node.wire() as wire:
-            assert info(wire, "eviction_policy") == "arc" and "quarantin" not in node.log()
+            assert wire.info()["eviction_policy"] == "arc" and "quarantin" not in node.log()
     cluster.stop_all()

@@ -37,12 +37,8 @@ def select(node, db):
     return wire
 
 
-def info(wire):
-    return dict(line.split(":", 1) for line in wire.ask("INFO").decode().splitlines() if ":" in line)
-
-
 def pool(wire, db):
-    fields = (field.split("=") for field in info(wire)[f"database_{db}"].split(","))
+    fields = (field.split("=") for field in wire.info()[f"database_{db}"].split(","))
     return {name: value if name == "policy" else int(value) for name, value in fields}
 
 
@@ -113,7 +109,7 @@ def test_a_queue_beside_a_cache(scene):
     assert len(write(other, "third", 2500)) == 2500 and pool(cache, CACHE) == cached
 
     for wire, limit, policy in ((queue, MIB, "noeviction"), (cache, MIB, "lru"), (other, 4 * MIB, "wtinylfu")):
-        assert (info(wire)["maxmemory"], info(wire)["maxmemory_policy"]) == (str(limit), policy)
+        assert (wire.info()["maxmemory"], wire.info()["maxmemory_policy"]) == (limit, policy)
         assert wire.ask("CONFIG", "GET", "maxmemory", "maxmemory-policy") == [
             b"maxmemory", b"%d" % limit, b"maxmemory-policy", policy.encode()]
     metrics = node.metrics()
@@ -224,7 +220,7 @@ def test_limits_that_leave_nothing_for_the_other_databases(scene):
     cache = select(node, CACHE)
     assert len(write(select(node, QUEUE), "job", 800)) == 800
     assert set(ask_all(cache, [("SET", i, 1) for i in range(40000)])) == {"OK"}
-    assert pool(cache, CACHE)["keys"] > 10000 and int(info(cache)["used_memory_dataset"]) <= 2 * MIB
+    assert pool(cache, CACHE)["keys"] > 10000 and cache.info()["used_memory_dataset"] <= 2 * MIB
 
 
 def test_timers_of_hash_fields_count_for_their_own_database(scene):
@@ -243,7 +239,7 @@ def test_changes_at_run_time(scene):
     node = scene.node(path)
     queue, cache, other = (select(node, db) for db in (QUEUE, CACHE, 0))
     jobs = write(queue, "job", 1500)
-    assert "database_shared" not in info(queue)
+    assert "database_shared" not in queue.info()
 
     def reload(words, **values):
         path.write_text(FILE.format(**values))
@@ -266,16 +262,16 @@ def test_changes_at_run_time(scene):
     assert cache.ask("CONFIG", "SET", "maxmemory", "1mb", "maxmemory-policy", "ALLKEYS-LFU") == "OK"
     assert other.ask("CONFIG", "SET", "eviction.lfu.samples", 7) == "OK"
     until(lambda: pool(cache, CACHE)["used_bytes"] <= MIB, "the cache to shrink")
-    until(lambda: info(cache)["eviction_swap_left"] == "0", "the policy swaps to end")
-    assert (info(cache)["maxmemory_policy"], info(other)["maxmemory_policy"]) == ("allkeys-lfu", "sieve")
+    until(lambda: cache.info()["eviction_swap_left"] == 0, "the policy swaps to end")
+    assert (cache.info()["maxmemory_policy"], other.info()["maxmemory_policy"]) == ("allkeys-lfu", "sieve")
     assert other.ask("CONFIG", "REWRITE") == "OK" and "max_memory = 1MiB\npolicy = allkeys-lfu" in path.read_text()
     assert n_present(queue, jobs) == 1500
 
     assert other.ask("CONFIG", "SET", "database.1.max_memory", 0, "database.1.policy", "") == "OK"
-    assert "database_1" not in info(queue) and info(queue)["maxmemory_policy"] == "sieve"
+    assert "database_1" not in queue.info() and queue.info()["maxmemory_policy"] == "sieve"
     assert pool(queue, "shared")["keys"] == 1500
 
-    assert other.ask("CONFIG", "SET", "database.0.max_memory", MIB) == "OK" and info(other)["maxmemory"] == str(MIB)
+    assert other.ask("CONFIG", "SET", "database.0.max_memory", MIB) == "OK" and other.info()["maxmemory"] == MIB
     assert f":{5 * MIB}," in ctl(node, "status", "--json")[0]
 
 
@@ -303,7 +299,7 @@ def test_a_queue_survives_changes_of_the_node_and_its_section_together(scene):
     thread.start()
     try:
         reload(within.format("noen"), "[database.1] policy = noen cannot be applied")
-        assert info(queue)["maxmemory_policy"] == "noeviction"
+        assert queue.info()["maxmemory_policy"] == "noeviction"
         reload(within.format("none"), "[database.1] policy = none was applied")
         reload(without, "[eviction] policy = none was applied")
         adding = ("eviction.policy", "lru", "database.1.max_memory", "1000B", "database.1.policy")
@@ -314,7 +310,7 @@ def test_a_queue_survives_changes_of_the_node_and_its_section_together(scene):
     finally:
         stopping.set()
         thread.join()
-    assert info(queue)["evicted_keys"] == "0"
+    assert queue.info()["evicted_keys"] == 0
 
 
 @pytest.mark.timeout(240)

@@ -20,10 +20,6 @@ from kit.wire import Closed, command
 HOLD_MIB = "local t = {} for i = 1, ARGV[1] * 4 do t[i] = i .. string.rep('x', 260000) end return #t / 4"
 
 
-def figures(wire):
-    return {name: int(n) for name, n in re.findall(r"^(\w+):(\d+)\r", wire.ask("INFO").decode(), re.M)}
-
-
 def resident_bytes(node, field):
     return int(re.search(rf"{field}:\s*(\d+)", pathlib.Path(f"/proc/{node.process.pid}/status").read_text())[1]) << 10
 
@@ -54,10 +50,10 @@ def test_accounts_add_up_to_the_resident_memory(full):
 
         def is_close():
             wire.ask("MEMORY", "PURGE")
-            total = sum(n for name, n in figures(wire).items() if name.startswith("mem_account_"))
+            total = sum(n for name, n in wire.info().items() if name.startswith("mem_account_"))
             return abs(resident_bytes(node, "RssAnon") - total) < total / 8
         until(is_close, "the accounts to match the resident memory")
-        now = figures(wire)
+        now = wire.info()
     assert 0.9 * now["maxmemory"] < now["used_memory"] <= now["maxmemory"] and now["mem_account_clients"] > 9 * MIB
 
 
@@ -67,7 +63,7 @@ def test_script_borrows_free_memory_and_evicts_nothing(full):
     assert wire.ask("EVAL", HOLD_MIB, 0, 8) == 8
     refusal = wire.ask("EVAL", "redis.call('DEL', 'k') " + HOLD_MIB, 0, 200)
     assert refusal.startswith("OOM") and "server.process_memory_max" in refusal
-    assert wire.ask("DBSIZE") == keys and figures(wire)["mem_account_scripts"] < 4 * MIB and has_kept_its_limit(node)
+    assert wire.ask("DBSIZE") == keys and wire.info()["mem_account_scripts"] < 4 * MIB and has_kept_its_limit(node)
 
 
 def test_many_exempt_clients_that_do_not_read(full):
@@ -77,15 +73,15 @@ def test_many_exempt_clients_that_do_not_read(full):
         for _ in range(60):
             send_only(stack.enter_context(node.wire(receive_bytes=4096)),
                       command("CLIENT", "NO-EVICT", "ON") + command("MGET", *["k"] * 700))
-        until(lambda: figures(wire)["evicted_clients"] >= 45, "most clients to be evicted")
+        until(lambda: wire.info()["evicted_clients"] >= 45, "most clients to be evicted")
     assert wire.ask("DBSIZE") == keys and has_kept_its_limit(node)
 
 
 def test_data_without_a_limit_is_evicted(full):
     node, wire = full
-    limit_bytes = figures(wire)["maxmemory"]
+    limit_bytes = wire.info()["maxmemory"]
     for setting in (0, "1gb"):
-        assert wire.ask("CONFIG", "SET", "maxmemory", setting) == "OK" and figures(wire)["maxmemory"] == limit_bytes
+        assert wire.ask("CONFIG", "SET", "maxmemory", setting) == "OK" and wire.info()["maxmemory"] == limit_bytes
         fill(wire, setting, 10_000, 60 * MIB)
     assert "lowered from 1GiB" in node.log() and has_kept_its_limit(node)
     assert "lowered from 1GiB" in str(wire.ask("LOOM.DOCTOR"))
@@ -276,7 +272,7 @@ def test_users_with_many_short_rules(scene):
 def test_command_with_many_keys_returns_its_memory(scene):
     wire = scene.node().wire()
     assert wire.ask("EXISTS", *["k"] * 200_000) == 0
-    until(lambda: figures(wire)["mem_account_clients"] < 4 * MIB, "the memory for the keys to be freed")
+    until(lambda: wire.info()["mem_account_clients"] < 4 * MIB, "the memory for the keys to be freed")
 
 
 def library(name, n_bytes):
@@ -299,7 +295,7 @@ def test_script_caches_of_all_groups_share_one_limit(scene):
     cluster = Cluster(scene, cluster__groups=16, server__process_memory_max="128MiB", persistence__sync="never")
     wire = cluster.start_all().nodes[0].wire()
     assert [wire.ask("EVAL", f"return {i} --" + "x" * 300_000, 1, i) for i in range(400)] == list(range(400))
-    assert max(figures(node.wire())["mem_account_scripts"] for node in cluster.nodes) < 32 * MIB
+    assert max(node.wire().info()["mem_account_scripts"] for node in cluster.nodes) < 32 * MIB
 
 
 @pytest.mark.slow
@@ -311,7 +307,7 @@ def test_cache_mode_limits_what_it_copies_into_each_group(scene):
     for i in range(15):
         wire.ask("SCRIPT", "LOAD", f"return {i} --" + "x" * 150_000)
         repeat(wire, [command("EVAL", "return 1", 1, key) for key in range(200)])
-    assert max(figures(node.wire())["mem_account_scripts"] for node in cluster.nodes) < 20 * MIB
+    assert max(node.wire().info()["mem_account_scripts"] for node in cluster.nodes) < 20 * MIB
 
 
 @pytest.fixture
@@ -346,8 +342,8 @@ def test_blocked_clients_at_another_node(large_and_small):
     wire, blocked = large.wire(), [large.wire() for _ in range(100)]
     for i, other in enumerate(blocked):
         other.send(command("BLPOP", *[f"{{{i}}}{j:060000}" for j in range(15)], 0))
-        until(lambda i=i: figures(wire)["blocked_clients"] > i, "the client to block")
-    assert small.wire().ask("SET", "k", "v") == "OK" and figures(small.wire())["mem_account_clients"] < 48 * MIB
+        until(lambda i=i: wire.info()["blocked_clients"] > i, "the client to block")
+    assert small.wire().ask("SET", "k", "v") == "OK" and small.wire().info()["mem_account_clients"] < 48 * MIB
 
 
 @pytest.mark.slow
@@ -372,7 +368,7 @@ def test_console_page_that_does_not_fit(scene):
         wire, console = connect(), Console(node)
         repeat(wire, [command("XADD", "stream", "*", *["f", b"\1" * 250] * 64)] * 200)
         assert console.call_once("GET", "key", key="stream", count=200)["error"]["message"] == "out of memory"
-        until(lambda: figures(wire)["mem_account_clients"] < MIB, "the request to return its memory")
+        until(lambda: wire.info()["mem_account_clients"] < MIB, "the request to return its memory")
         assert console.get("key", key="stream", count=10)
 
 
@@ -425,4 +421,4 @@ def test_values_of_changing_sizes_are_never_refused(scene, compacts):
             for part in range(8):
                 fill(wire, f"{size}:{part}:", size, 6 * MIB)
                 wire.ask("TOUCH", *[f"{size}:{part}:{i}" for i in range(0, 6 * MIB // size, 5)])
-        assert figures(wire)["used_memory"] > 62 * MIB and has_kept_its_limit(node)
+        assert wire.info()["used_memory"] > 62 * MIB and has_kept_its_limit(node)

@@ -10,7 +10,7 @@ import pytest
 
 from kit import cgroup, launcher
 from kit.cluster import Clients
-from kit.containers import MODES, Containers, figures, value_of, write
+from kit.containers import MODES, Containers, value_of, write
 from kit.durable import ask_all, save
 from kit.pressure import MIB
 from kit.row_service import RowService
@@ -118,7 +118,7 @@ def test_a_key_is_absent_or_exactly_right(scene, is_saved):
     node = restart(nodes, SMALL)
     now = contents(node)
     assert EVICTED in node.log() and not wrong_keys(now, before)
-    assert figures(node)["used_memory"] > 0.9 * figures(node)["maxmemory"]
+    assert node.info()["used_memory"] > 0.9 * node.info()["maxmemory"]
     assert all(b"reborn:%d" % i in now for i in range(N)) and sum(key.startswith(b"append") for key in now) < N
 
     # These removals find nothing, so only the snapshot keeps the keys from returning.
@@ -208,7 +208,7 @@ def test_a_storage_tier_takes_what_it_can_during_recovery(scene):
     write(nodes.nodes[0], "k", 30_000, DATA + 100 * MIB)
     node = restart(nodes, SMALL)
     keys = node.wire().ask("KEYS", "*")
-    assert EVICTED in node.log() and len(keys) * 30_000 > figures(node)["maxmemory"]
+    assert EVICTED in node.log() and len(keys) * 30_000 > node.info()["maxmemory"]
     # A read fetches a value, and may evict another.
     for key, value in zip(keys, ask_all(node.wire(), [("GET", key) for key in keys])):
         assert value in (None, value_of(int(key[1:]), 30_000)), key
@@ -257,7 +257,7 @@ def test_a_rolling_restart_loses_keys_only_by_eviction(scene, mode):
     now = {key: value for key, value in contents(nodes.nodes[0]).items() if not re.fullmatch(rb"k\d", key)}
     assert not wrong_keys(now, before)
     assert [key for key in before.keys() - now.keys() if before[key][1] == -1] == []
-    assert figures(node)["used_memory"] > 0.8 * figures(node)["maxmemory"]
+    assert node.info()["used_memory"] > 0.8 * node.info()["maxmemory"]
     write(node, "more", 30_000, 50 * MIB, "EX", 9000)
     assert "starts without its keys" not in restart(nodes, SMALL, i).log()
 
@@ -334,7 +334,7 @@ def test_members_that_are_all_too_small_keep_the_keys_that_fit(scene, mode, n):
     assert any(ADOPTED in node.log() for node in nodes.nodes)
     now = trimmed_contents(nodes.nodes[0], db)
     assert not wrong_keys(now, before)
-    assert max(figures(node)["used_memory"] / figures(node)["maxmemory"] for node in nodes.nodes) > 0.8
+    assert max(node.info()["used_memory"] / node.info()["maxmemory"] for node in nodes.nodes) > 0.8
     if n == 3:
         assert_identical(nodes)
     restart_all(nodes, LARGE)
@@ -415,7 +415,7 @@ def test_a_source_and_a_read_replica_do_not_keep_small_members_from_starting(sce
     nodes.cluster.ports.append(scene.port_with_peer())
     nodes.start(3, LARGE, node__role="reader")
     nodes.ready()
-    until(lambda: figures(nodes.nodes[3])["used_memory"] > DATA * 0.9, "the replica to have the keys", 120)
+    until(lambda: nodes.nodes[3].info()["used_memory"] > DATA * 0.9, "the replica to have the keys", 120)
     for i in range(3):
         nodes.kill(i)
     started = [nodes.start(i, SMALL, snapshot__rate="1MiB") for i in range(3)]
@@ -458,11 +458,11 @@ def test_an_edited_policy_protects_the_keys_of_a_node_that_starts_long_before_th
     for i in range(3):
         nodes.kill(i)
     node = nodes.start(first, SMALL, eviction__policy="none")
-    until(lambda: " ready: " in node.log() and figures(node)["uptime_in_seconds"] > 35, "the wait for voters", 120)
+    until(lambda: " ready: " in node.log() and node.info()["uptime_in_seconds"] > 35, "the wait for voters", 120)
     assert "edit waits for the other members" in node.log()
     # Two nodes elect a leader, but the edit takes effect only with the third.
     started = [node, second := nodes.start(others[0], SMALL, eviction__policy="none")]
-    until(lambda: " ready: " in second.log() and figures(second)["uptime_in_seconds"] > 15, "a leader to settle", 120)
+    until(lambda: " ready: " in second.log() and second.info()["uptime_in_seconds"] > 15, "a leader to settle", 120)
     started.append(nodes.start(others[1], SMALL, eviction__policy="none"))
     until(lambda: [node for node in started if node.process.poll() is not None or ADOPTED in node.log()],
           "a node to stop", 120)
@@ -489,7 +489,7 @@ def replace_member(nodes):
     nodes.cluster.remove(2, 100)
     nodes.kill(2)
     nodes.ready()
-    until(lambda: figures(node)["used_memory"] > DATA / 4, "the node to have the keys", 120)
+    until(lambda: node.info()["used_memory"] > DATA / 4, "the node to have the keys", 120)
     return node
 
 
@@ -628,7 +628,7 @@ def await_evictions(nodes):
     def is_within_limit(now):
         return now["used_memory"] < 1.1 * now["maxmemory"] and 0 < now["mem_available"] < 220 * MIB - now["used_memory"]
 
-    until(lambda: all(is_within_limit(figures(node)) for node in nodes.nodes), "the evictions", 60)
+    until(lambda: all(is_within_limit(node.info()) for node in nodes.nodes), "the evictions", 60)
 
 
 @pytest.mark.elections("3s")
@@ -653,7 +653,7 @@ def test_a_slow_snapshot_does_not_keep_the_memory_of_a_lowered_limit(scene):
     lower_limits(nodes)
     await_evictions(nodes)
     write(node, "more", 30_000, 5 * MIB)
-    assert figures(node)["rdb_bgsave_in_progress"] == 1
+    assert node.info()["rdb_bgsave_in_progress"] == 1
 
 
 def test_a_storage_tier_takes_the_values_for_a_lowered_limit(scene):
@@ -670,7 +670,7 @@ def test_a_derived_limit_falls_although_the_data_cannot_shrink(scene, before):
     node = scene.node(storage__max_memory=before, eviction__policy="none")
     write(node, "big", 30_000, DATA // 2)
     assert node.wire().ask("CONFIG", "SET", "maxmemory", "50mb") == "OK"
-    assert 0 < figures(node)["mem_available"] < figures(node)["process_memory_max"]
+    assert 0 < node.info()["mem_available"] < node.info()["process_memory_max"]
 
 
 @pytest.mark.elections("3s")

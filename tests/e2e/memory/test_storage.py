@@ -14,7 +14,7 @@ from kit.cluster import Cluster, lead
 from kit.durable import Durable, ask_all, save
 from kit.loomctl import ctl
 from kit.small_disk import MIB, SmallDisk
-from kit.tier import BACKENDS, MEMORY, Moody, fill, info, on_disk, present, value
+from kit.tier import BACKENDS, MEMORY, Moody, fill, on_disk, present, value
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -30,11 +30,11 @@ def holds_ten_times(scene, backend, policy):
     with node.wire() as wire:
         fill(wire, keys)
         assert len(present(wire, random.sample(keys, len(keys)))) == len(keys)
-        assert info(wire, "evicted_keys") == 0
-        n_locked = info(wire, "storage_locked_reads")  # A value may move to disk between the check and its command.
+        assert wire.info()["evicted_keys"] == 0
+        n_locked = wire.info()["storage_locked_reads"]  # A value may move to disk between the check and its command.
         assert n_locked < len(keys) // 100, n_locked
-        until(lambda: info(wire, "used_memory_dataset") <= MEMORY, "the limit to hold")
-        assert info(wire, "storage_writes") <= len(keys), "what was read has been written again"
+        until(lambda: wire.info()["used_memory_dataset"] <= MEMORY, "the limit to hold")
+        assert wire.info()["storage_writes"] <= len(keys), "what was read has been written again"
     node.stop()
 
 
@@ -51,15 +51,15 @@ def test_only_readers_touch_the_disk(scene):
         assert ask_all(wire, [("EXISTS", 0), ("STRLEN", 1), ("TYPE", 2), ("EXPIRE", 3, 99), ("TTL", 4), ("DEL", 5),
                               ("SET", 6, "v"), ("SETNX", 7, "v"), ("MSET", 8, "v", 9, "v")]
                        ) == [1, 4000, "string", 1, -1, 1, "OK", 0, "OK"]
-        assert info(wire, "storage_reads") == 0
+        assert wire.info()["storage_reads"] == 0
         assert wire.ask("SET", 10, "v", "GET") == value(10)
         assert wire.ask("MGET", 11, 12) == [value(11), value(12)]
         assert ask_all(wire, [("MULTI",), ("APPEND", 13, "x"), ("RENAME", 14, "to"), ("EXEC",)])[-1] == [4001, "OK"]
         assert wire.ask("EVAL", "return redis.call('GET', KEYS[1])", 1, 15) == value(15)
         assert ask_all(wire, [("SELECT", 1), ("MULTI",), ("SELECT", 0), ("GET", 17), ("EXEC",)])[-1][1] == value(17)
-        assert info(wire, "storage_locked_reads") == 0
+        assert wire.info()["storage_locked_reads"] == 0
         assert wire.ask("EVAL", "return redis.call('GET', '16')", 0) == value(16)
-        assert info(wire, "storage_locked_reads") > 0
+        assert wire.info()["storage_locked_reads"] > 0
         assert wire.ask("GET", 3) == value(3) and 0 < wire.ask("TTL", 3) <= 99
 
 
@@ -70,7 +70,7 @@ def test_every_type_as_valkey(scene):
     node, peer = scene.node(**Moody(scene, eviction__policy="none", storage__max_memory=0).options), valkey.start(scene)
     with node.wire() as wire:
         ask_all(wire, [("SELECT", 9)] + [("RPUSH", "ballast", bytes(MIB))] * 30)
-        wire.ask("CONFIG", "SET", "maxmemory", info(wire, "used_memory_dataset") + 3 * MIB // 2)
+        wire.ask("CONFIG", "SET", "maxmemory", wire.info()["used_memory_dataset"] + 3 * MIB // 2)
         for seed in range(40, 100):  # On a faster machine, fewer values move to the backend before their next command.
             for name in TYPES:
                 with Comparison(node.port, peer, name, seed) as comparison:
@@ -78,7 +78,7 @@ def test_every_type_as_valkey(scene):
                     for drawn in (comparison.words.command() for _ in range(400)):
                         comparison.both(drawn if isinstance(drawn, tuple) else [drawn])
                     comparison.compare_contents()
-            if info(wire, "storage_reads") > 200:
+            if wire.info()["storage_reads"] > 200:
                 return
         raise AssertionError("the values stay in memory")
 
@@ -108,7 +108,7 @@ def test_full_backend_refuses_without_eviction(scene):
         kept = [i for i in range(4000) if said[i] == "OK"]
         assert 2500 < len(kept) < 3200 and said[-1].startswith("OOM"), (len(kept), said[-1])
         assert present(wire, range(4000)) == kept
-        assert info(wire, "used_memory_dataset") < 1.5 * MEMORY, "reads have filled the memory"
+        assert wire.info()["used_memory_dataset"] < 1.5 * MEMORY, "reads have filled the memory"
         wire.ask("DEL", *range(1500))
         until(lambda: wire.ask("SET", "more", value(0)) == "OK", "room")
 
@@ -121,7 +121,7 @@ def test_full_disk(scene):
     with node.wire() as wire:
         fill(wire, range(8000))
         node.wait_log("(the backend is full): values stay in memory")
-        until(lambda: info(wire, "storage_capacity") < 32 * MIB or fill(wire, range(7000, 8000)), "a smaller capacity")
+        until(lambda: wire.info()["storage_capacity"] < 32 * MIB or fill(wire, range(7000, 8000)), "a smaller capacity")
         assert len(present(wire, range(8000))) > 1000
 
 
@@ -132,9 +132,9 @@ def test_a_full_disk_is_no_longer_reported_when_nothing_must_be_written(scene):
     with node.wire() as wire:
         disk.fill(leave=0)
         fill(wire, range(3000))
-        until(lambda: info(wire, "storage_failing") == 1, "the failure")
+        until(lambda: wire.info()["storage_failing"] == 1, "the failure")
         assert wire.ask("FLUSHALL") == "OK"
-        until(lambda: info(wire, "storage_failing") == 0, "the failure to end")
+        until(lambda: wire.info()["storage_failing"] == 0, "the failure to end")
 
 
 @pytest.mark.slow
@@ -150,7 +150,7 @@ def test_writes_that_fail_or_hang(scene):
             moody.become(mood)
             fill(wire, range(2000, 5000))
             assert words in warnings(node) and node.metrics()["loomcache_storage_failing"] == 1
-            assert info(wire, "used_memory_dataset") < 1.5 * MEMORY
+            assert wire.info()["used_memory_dataset"] < 1.5 * MEMORY
             assert stored and present(wire, range(500)) == stored, len(stored)
             moody.calm()
             until(lambda: fill(wire, range(5000, 5200)) or words not in warnings(node), "the backend to work again")
@@ -163,7 +163,7 @@ def test_slow_read_holds_up_one_client(scene):
         fill(wire, range(2000))
         moody.become("get_hangs")
         wire.send(command("GET", 0) + command("ECHO", "next"))
-        until(lambda: info(other, "blocked_clients") == 1, "the client to wait")
+        until(lambda: other.info()["blocked_clients"] == 1, "the client to wait")
         assert ask_all(other, [("SET", "hot", "v"), ("GET", "hot")]) == ["OK", b"v"]
         assert wire.reply().startswith("IOERR storage backend moody timed out") and wire.reply() == b"next"
         until(lambda: "is not responding" in warnings(node), "the warning")
@@ -178,9 +178,9 @@ def test_cached_value_needs_no_reader_thread(scene):
         fill(wire, range(2000))
         wire.ask("CONFIG", "SET", "maxmemory", 2 * MEMORY)
         moody.become("only_cached")  # get() hangs.
-        assert wire.ask("MGET", 0, 1) == [value(0), value(1)] and info(wire, "storage_reads") >= 2
+        assert wire.ask("MGET", 0, 1) == [value(0), value(1)] and wire.info()["storage_reads"] >= 2
         moody.become("cache_lies")
-        assert wire.ask("GET", 2) == value(2) and info(wire, "storage_read_errors") == 0
+        assert wire.ask("GET", 2) == value(2) and wire.info()["storage_read_errors"] == 0
 
 
 def test_pipeline_behind_a_transaction_is_fetched_ahead(scene):
@@ -192,7 +192,7 @@ def test_pipeline_behind_a_transaction_is_fetched_ahead(scene):
         wire.ask("CONFIG", "SET", "maxmemory", 2 * MEMORY)
         moody.become("only_cached")
         wire.send(b"".join(command("MULTI") + command("GET", i) + command("EXEC") for i in range(10)))
-        until(lambda: info(other, "blocked_clients") == 1 and info(other, "storage_reads") >= 5,
+        until(lambda: other.info()["blocked_clients"] == 1 and other.info()["storage_reads"] >= 5,
               "the later values to be read while the first EXEC waits")
         moody.calm()
         assert [wire.reply() for _ in range(30)][2::3] == [[value(i, 4000 if i else 70000)] for i in range(10)]
@@ -201,7 +201,7 @@ def test_pipeline_behind_a_transaction_is_fetched_ahead(scene):
 def test_direct_reads(scene):
     with scene.node(**on_disk(scene.directory / "values", storage_DOT_file__direct="true")).wire() as wire:
         fill(wire, range(2000))
-        assert len(present(wire, range(2000))) == 2000 and info(wire, "storage_reads") > 500
+        assert len(present(wire, range(2000))) == 2000 and wire.info()["storage_reads"] > 500
 
 
 def test_unreadable_value_is_a_miss(scene):
@@ -212,7 +212,7 @@ def test_unreadable_value_is_a_miss(scene):
         for i, mood in enumerate(("get_fails", "get_lies")):
             moody.become(mood)
             assert wire.ask("GET", i) is None and wire.ask("EXISTS", i) == 0
-        assert info(wire, "storage_read_errors") >= 2 and "failed to read a value" in warnings(node)
+        assert wire.info()["storage_read_errors"] >= 2 and "failed to read a value" in warnings(node)
 
 
 @pytest.mark.slow
@@ -224,7 +224,7 @@ def test_recovery_does_not_outrun_a_slow_backend(scene):
         assert [wire.ask("SET", i, value(i, MIB)) for i in range(20)] == ["OK"] * 20
     moody.become("put_is_slow")
     with life.restart().wire() as wire:
-        assert info(wire, "used_memory") < 2 * MEMORY
+        assert wire.info()["used_memory"] < 2 * MEMORY
         assert present(wire, range(20), MIB) == list(range(20))
 
 
@@ -255,11 +255,11 @@ def test_large_reads_hold_no_lock(scene):
         assert wire.ask("SET", "large", large) == "OK"
         fill(wire, keys, 100)
         fill(wire, range(10000, 10300), 64000)
-        assert wire.ask("GET", "large") == large and info(wire, "storage_reads") > 0
-        assert info(wire, "storage_locked_reads") == 0
+        assert wire.ask("GET", "large") == large and wire.info()["storage_reads"] > 0
+        assert wire.info()["storage_locked_reads"] == 0
         assert wire.ask("MGET", *keys) == [value(i, 100) for i in keys]
         # A fetched value is not pinned, so it may leave memory again just before the command takes its lock.
-        n_reads, n_locked = info(wire, "storage_reads"), info(wire, "storage_locked_reads")
+        n_reads, n_locked = wire.info()["storage_reads"], wire.info()["storage_locked_reads"]
         assert n_reads > 5000 and n_locked < 10, (n_reads, n_locked)
 
 
@@ -304,9 +304,9 @@ def test_under_a_log(scene):
         assert wire.ask("SAVE") == "OK"
         fill(wire, range(4000, 8000))
         assert set(ask_all(wire, [("SETRANGE", i, 0, value(i)[:9]) for i in range(0, 8000, 9)])) == {4000}
-        assert info(wire, "storage_locked_reads") < 100
+        assert wire.info()["storage_locked_reads"] < 100
     with life.restart().wire() as wire:
-        assert info(wire, "used_memory_dataset") < 2 * MEMORY and info(wire, "evicted_keys") == 0
+        assert wire.info()["used_memory_dataset"] < 2 * MEMORY and wire.info()["evicted_keys"] == 0
         assert len(present(wire, range(8000))) == 8000
 
 
@@ -326,7 +326,7 @@ def test_members_fetch_before_an_edit(scene):
     for node in cluster.nodes:
         with node.wire() as wire:
             assert wire.ask("GETRANGE", 2475, 0, 5) == b"edited"
-            assert info(wire, "storage_locked_reads") < info(wire, "storage_reads") / 2
+            assert wire.info()["storage_locked_reads"] < wire.info()["storage_reads"] / 2
 
 
 def damage(directory, values):
@@ -344,7 +344,7 @@ def damage(directory, values):
 def offload_all(wire):
     """With the policy fifo, these keys push all earlier values to the backend."""
     fill(wire, range(10_000, 11_500))
-    until(lambda: info(wire, "used_memory_dataset") <= MEMORY, "values to move to disk")
+    until(lambda: wire.info()["used_memory_dataset"] <= MEMORY, "values to move to disk")
 
 
 def test_a_snapshot_rebuilds_damaged_values(scene):
@@ -405,7 +405,7 @@ def test_an_unreadable_value_fails_the_whole_command_at_every_node(scene, groups
         assert wire.ask("MSET", "{a}hot", 1, "{b}hot", 2) == "OK"
     for node in cluster.nodes:
         with node.wire() as wire:
-            until(lambda wire=wire: info(wire, "storage_values") > 1900, "values to move to disk")
+            until(lambda wire=wire: wire.info()["storage_values"] > 1900, "values to move to disk")
     moody.become("get_fails")
     for node in cluster.nodes:
         with node.wire() as wire:
@@ -443,7 +443,7 @@ def start_with_damage(scene, damaged, **options):
         for i in damaged:
             with cluster.nodes[i].wire() as other:
                 assert other.ask("DBSIZE") == 2001
-                until(lambda other=other: info(other, "storage_values") > 900, "values to move to disk")
+                until(lambda other=other: other.info()["storage_values"] > 900, "values to move to disk")
             damage(scene.directory / f"values-{i}", [value(-1, 60), *map(value, range(40))])
         for group in range(len(cluster.status(0)["leaders"])):
             until(lambda group=group: wire.ask("LOOM.CLUSTER", "TRANSFER", group, cluster.name(0))
@@ -482,7 +482,7 @@ def test_read_errors_start_the_repair_of_a_member(scene):
     node = cluster.nodes[2]
     with node.wire() as wire:
         fill(wire, range(2000))
-        until(lambda: info(wire, "storage_values") > 900, "values to move to disk")
+        until(lambda: wire.info()["storage_values"] > 900, "values to move to disk")
         moody.become("get_fails")
         assert isinstance(save(wire), Refused) and "unreadable value blocks snapshots" in node.log()
         until(lambda: "quarantined" in node.log(), "the member to be outvoted")
@@ -499,10 +499,10 @@ def test_read_errors_on_all_members_leave_no_dispute(scene, is_brief):
     cluster = Cluster(scene, persistence__sync="never", **moody.options).start_all().calm()
     wires = [node.wire() for node in cluster.nodes]
     fill(wires[0], range(2000))
-    until(lambda: all(info(wire, "storage_values") > 900 for wire in wires), "values to move to disk")
+    until(lambda: all(wire.info()["storage_values"] > 900 for wire in wires), "values to move to disk")
     moody.become("get_fails")
     assert wires[0].ask("GET", 0).startswith("IOERR")
-    until(lambda: all(info(wire, "storage_read_errors") > 900 for wire in wires), "a scrub")
+    until(lambda: all(wire.info()["storage_read_errors"] > 900 for wire in wires), "a scrub")
     until(lambda: is_brief or all("disputed" in node.log() for node in cluster.nodes), "a dispute", 30)
     moody.calm()
     until(lambda: all(node.metrics()["loomcache_check_scrubs_total"] for node in cluster.nodes), "an agreement", 30)

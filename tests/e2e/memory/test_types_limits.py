@@ -23,10 +23,6 @@ ADDS = {"hash": lambda key, i, text: ("HSET", key, i, text), "list": lambda key,
 LENGTHS = {"hash": "HLEN", "list": "LLEN", "set": "SCARD", "zset": "ZCARD", "stream": "XLEN"}
 
 
-def info(wire, field):
-    return next(int(line.split(b":")[1]) for line in wire.ask("INFO").split() if line.startswith(field.encode() + b":"))
-
-
 def is_oom(said):
     return isinstance(said, Refused) and said.startswith("OOM")
 
@@ -38,8 +34,8 @@ def fill_beyond_the_limit(wire, name, evicts):
     writes = [(f"{name}{key}", i) for key in range(500) for i in range(1 if key % 2 else 8)]
     said = ask_all(wire, [ADDS[name](key, i, "x" * 900) for key, i in writes])
     assert all(is_oom(one) for one in said if isinstance(one, Refused))
-    assert any(map(is_oom, said)) != evicts and (info(wire, "evicted_keys") > 0) == evicts
-    until(lambda: info(wire, "used_memory_dataset") <= (1 << 20) * 1.1, "the limit to hold")
+    assert any(map(is_oom, said)) != evicts and (wire.info()["evicted_keys"] > 0) == evicts
+    until(lambda: wire.info()["used_memory_dataset"] <= (1 << 20) * 1.1, "the limit to hold")
     taken = {}
     for (key, _), one in zip(writes, said):
         taken[key] = taken.get(key, 0) + (not is_oom(one))
@@ -91,7 +87,7 @@ def test_nothing_is_built_beyond_the_limit(scene, start):
         wire.ask("RPUSH", "names", *["stander"] * 100)
         assert is_oom(wire.ask("SORT", "names", "BY", "nosort", "GET", "by*", "STORE", "sorted"))
         assert wire.ask("SORT", "names", "BY", "nosort", "LIMIT", 0, 2, "GET", "by*", "STORE", "sorted") == 2
-        assert wire.ask("EXISTS", "bystander") == 1 and info(wire, "evicted_keys") == 0
+        assert wire.ask("EXISTS", "bystander") == 1 and wire.info()["evicted_keys"] == 0
 
 
 @pytest.mark.slow
@@ -111,7 +107,7 @@ def test_what_is_filled_and_multiplied_at_once_is_bounded(scene, start):
             targets = [f"to{i}" for i in range(100)]
             said = ask_all(wire, [("MULTI",), fill, *map(build, targets), ("EXISTS", *targets), ("EXEC",)])[-1]
             assert isinstance(said, list) and not any(map(is_oom, said[1:-1])), (build("to"), said)
-            until(lambda: info(wire, "used_memory_dataset") <= LIMIT, "the excess to be evicted")
+            until(lambda: wire.info()["used_memory_dataset"] <= LIMIT, "the excess to be evicted")
             assert not is_oom(wire.ask(*build("again")))
 
 
@@ -122,7 +118,7 @@ def test_replay_builds_what_was_built_whatever_the_limit_is_now(scene):
         said = ask_all(wire, [("MULTI",), ("SADD", "from", *(f"{k:01000}" for k in range(300))),
                               *(("SUNIONSTORE", f"to{i}", "from") for i in range(100)), ("EXEC",)])
         assert said[-1] == [300] * 101
-        until(lambda: info(wire, "used_memory_dataset") <= LIMIT, "the excess to be evicted")
+        until(lambda: wire.info()["used_memory_dataset"] <= LIMIT, "the excess to be evicted")
         keys = sorted(wire.ask("KEYS", "*"))
     node.kill()
     with node.start(storage__max_memory=LIMIT * 100).wire() as wire:
@@ -138,7 +134,7 @@ def test_without_eviction_the_limits_hold(scene, start):
         assert wire.ask("SUNIONSTORE", "second", "large") == 1500
         for words in (("SUNIONSTORE", "third", "large"), ("ZUNIONSTORE", "third", 1, "large")):
             assert is_oom(wire.ask(*words)), words
-        assert wire.ask("SINTERSTORE", "third", "large", "absent") == 0 and info(wire, "used_memory_dataset") <= LIMIT
+        assert wire.ask("SINTERSTORE", "third", "large", "absent") == 0 and wire.info()["used_memory_dataset"] <= LIMIT
         ask_all(wire, [("SADD", "set", *range(20)), ("RPUSH", "list", *range(20))])
         for i in range(10):
             ask_all(wire, [("SMOVE", "set", f"set{i}", i), ("LMOVE", "list", f"list{i}", "LEFT", "LEFT")])

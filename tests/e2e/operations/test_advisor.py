@@ -44,10 +44,6 @@ def ratios(advice):
     return {policy["name"]: policy["miss_ratio"] for policy in advice["policies"]}
 
 
-def info(wire, name):
-    return wire.ask("INFO", "everything").decode().split(f"\n{name}:")[1].split()[0]
-
-
 def shows_the_loop(advice):
     curve = [point["miss_ratio"] for point in advice["curve"]]
     return (advice["state"] == "ready" and advice["miss_ratio"] > .8 and ratios(advice)["lirs"] < .5
@@ -92,7 +88,7 @@ def check_advice(node):
     assert "1000 keys" in text and "in use  ####" in text and "run: loomctl plugin swap eviction" in text, text
     assert json.loads(loomctl(node, "advise", "--json").stdout)["scope"] == "node"
     assert node.metrics()['loomcache_advisor_miss_ratio{policy="lru",scale="2"}'] < .4
-    assert 0 < int(info(wire, "advisor_memory")) < 16 << 20 and wire.ask("PLUGIN", "LIST") == plugins
+    assert 0 < wire.info()["advisor_memory"] < 16 << 20 and wire.ask("PLUGIN", "LIST") == plugins
     assert wire.ask(*advice["recommendation"]["command"].split()) == "OK"
     assert report(wire)["policy"] == advice["recommendation"]["policy"] != "lru"
     assert report(wire)["state"] == "collecting"
@@ -150,10 +146,10 @@ def test_each_reason_for_no_advice_frees_the_memory(scene):
     for key, value, usual, state, words in [("advisor.enabled", "false", "true", "disabled", "advisor.enabled"),
                                             ("eviction.policy", "none", "lru", "disabled", "never evicts"),
                                             ("storage.max_items", 0, 500, "no_limit", "no memory limit")]:
-        read_until(lambda: info(wire, "advisor_memory") != "0", "the simulations", wire)
+        read_until(lambda: wire.info()["advisor_memory"] != 0, "the simulations", wire)
         assert wire.ask("CONFIG", "SET", key, value) == "OK"
         assert report(wire)["state"] == state and words in report(wire)["message"]
-        until(lambda: info(wire, "advisor_memory") == "0", "the simulations to end")
+        until(lambda: wire.info()["advisor_memory"] == 0, "the simulations to end")
         assert wire.ask("CONFIG", "SET", key, usual) == "OK"
 
 
@@ -174,7 +170,7 @@ def test_the_policy_auto_is_refused_with_a_pointer_to_the_advisor(scene):
     for words in [("CONFIG", "SET", "eviction.policy", "auto"), ("CONFIG", "SET", "maxmemory-policy", "volatile-auto"),
                   ("PLUGIN", "SWAP", "eviction", "auto")]:
         assert "loomctl advise" in wire.ask(*words)
-    assert info(wire, "eviction_policy") == "wtinylfu"
+    assert wire.info()["eviction_policy"] == "wtinylfu"
     node = scene.node(wait=False, eviction__policy="auto")
     assert node.ended() == 2 and "loomctl advise" in node.log(), node.log()
 
@@ -210,14 +206,14 @@ def test_provisional_figures_are_marked_in_every_output(scene):
 
     def check_marks():
         advice, text, metrics = report(wire), loomctl(node, "advise").stdout, node.metrics()
-        assert advice["state"] == info(wire, "advisor_state") == "provisional" and advice["recommendation"] is None
+        assert advice["state"] == wire.info()["advisor_state"] == "provisional" and advice["recommendation"] is None
         assert advice["policies"] and advice["curve"] and "provisional" in advice["message"]
         assert text.startswith("PROVISIONAL") and "To apply" not in text, text
         assert metrics["loomcache_advisor_provisional"] == 1
 
     read_loop(wire, keys=KEYS[:480])
     assert wire.ask("CONFIG", "SET", "advisor.enabled", "true") == "OK"
-    until(lambda: info(wire, "advisor_memory") != "0", "the simulations")
+    until(lambda: wire.info()["advisor_memory"] != 0, "the simulations")
     read_loop(wire, keys=KEYS[:480] * 6)
     until(lambda: report(wire)["state"] != "collecting", "the first figures")
     check_marks()
@@ -232,9 +228,9 @@ def test_advice_to_halve_the_limit_predicts_its_cost(scene):
     wire, new = scene.node(**SMALL, storage__max_memory=0).wire(), itertools.count()
 
     def miss_ratio():
-        before = int(info(wire, "keyspace_misses"))
+        before = wire.info()["keyspace_misses"]
         read_loop(wire, keys=[key for _ in range(20) for key in [*KEYS[:45], *itertools.islice(new, 5)]])
-        return (int(info(wire, "keyspace_misses")) - before) / 1000
+        return (wire.info()["keyspace_misses"] - before) / 1000
 
     def halving():
         miss_ratio()

@@ -8,7 +8,7 @@ from kit.contents import contents
 from kit.durable import Durable
 from kit.settle import settle
 from kit.small_edits import EDITS, LIMIT_BYTES, item, logged_bytes, run
-from kit.tier import fill, info, on_disk
+from kit.tier import fill, on_disk
 
 pytestmark = pytest.mark.needs_wal
 
@@ -17,7 +17,7 @@ COMPRESSED = {"storage__compress": "lz4", "storage__compress_min": 64}
 
 
 def wal_size(wire):
-    return lambda: info(wire, "wal_bytes")
+    return lambda: wire.info()["wal_bytes"]
 
 
 def set_up(wire):

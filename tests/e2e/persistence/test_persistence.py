@@ -38,11 +38,6 @@ def durable(scene, wait=True, **options):
     return scene.node(wait=wait, server__persistence_enabled="true", **options)
 
 
-def info(wire):
-    lines = wire.ask("INFO", "persistence").decode().splitlines()
-    return dict(line.split(":", 1) for line in lines if ":" in line)
-
-
 def fill(wire, n, value=b"x" * 20):
     """Performs n acknowledged writes. Keys repeat, so that the WAL is long and the data set is small."""
     at = 0
@@ -61,19 +56,19 @@ def test_how_long_a_snapshot_has_been_running(scene):
     with node.wire() as wire:
         assert wire.ask("SET", "k", "v") == "OK"
         hang.touch()
-        assert all(info(wire)[name] == "-1" for name in names)
+        assert all(wire.info("persistence")[name] == -1 for name in names)
         began = time.monotonic()
         assert wire.ask("BGSAVE") == "Background saving started"
 
         def has_run_a_second():
-            seconds = [int(info(wire)[name]) for name in names]
+            seconds = [wire.info("persistence")[name] for name in names]
             assert all(0 <= each <= time.monotonic() - began + .1 for each in seconds), seconds
             return min(seconds) >= 1
         until(has_run_a_second, "a second of it")
         hang.unlink()
-        until(lambda: info(wire)["rdb_saves"] == "1", "the snapshot")
-        said = info(wire)
-        assert all(said[name] == "-1" for name in names)
+        until(lambda: wire.info("persistence")["rdb_saves"] == 1, "the snapshot")
+        said = wire.info("persistence")
+        assert all(said[name] == -1 for name in names)
         assert 0 < float(said["snapshot_last_cut_usec"]) < 1e6 * (time.monotonic() - began), said
 
 
@@ -82,17 +77,17 @@ def test_commands(scene):
     node = durable(scene)
     with node.wire() as wire, node.wire() as other:
         assert began <= wire.ask("LASTSAVE") <= time.time(), "none yet: when the node started"
-        assert info(wire)["rdb_saves"] == "0" and info(wire)["rdb_last_bgsave_time_sec"] == "-1"
+        assert wire.info("persistence")["rdb_saves"] == 0 and wire.info("persistence")["rdb_last_bgsave_time_sec"] == -1
         fill(wire, 1000)
-        until(lambda: info(wire)["rdb_changes_since_last_save"] != "0", "changes to be counted")
+        until(lambda: wire.info("persistence")["rdb_changes_since_last_save"] != 0, "changes to be counted")
         assert wire.ask("BGSAVE") == "Background saving started"
-        until(lambda: info(wire)["rdb_saves"] == "1", "the snapshot")
-        assert wire.ask("SAVE") == "OK" and info(wire)["rdb_saves"] == "2"
+        until(lambda: wire.info("persistence")["rdb_saves"] == 1, "the snapshot")
+        assert wire.ask("SAVE") == "OK" and wire.info("persistence")["rdb_saves"] == 2
         assert began <= wire.ask("LASTSAVE") <= time.time()
         assert wire.ask("BGSAVE", "SCHEDULE") == "Background saving started"
-        until(lambda: info(wire)["rdb_saves"] == "3", "the snapshot")
+        until(lambda: wire.info("persistence")["rdb_saves"] == 3, "the snapshot")
         assert wire.ask("BGREWRITEAOF") == "Background append only file rewriting started"
-        until(lambda: info(wire)["rdb_saves"] == "4", "the snapshot")
+        until(lambda: wire.info("persistence")["rdb_saves"] == 4, "the snapshot")
         assert wire.ask("BGSAVE", "LATER") == "ERR syntax error"
         assert wire.ask("WAITAOF", 1, 0, 0) == [1, 0]
         assert "restart the node" in wire.ask("DEBUG", "RELOAD")
@@ -119,7 +114,7 @@ def test_save_keeps_the_order(scene):
         assert wire.reply() == b"y"
         wire.send(command("SAVE"))  # The client then disconnects.
     with node.wire() as wire:
-        until(lambda: info(wire)["rdb_saves"] == "3", "the snapshot nobody waits for")
+        until(lambda: wire.info("persistence")["rdb_saves"] == 3, "the snapshot nobody waits for")
         assert wire.ask("PING") == "PONG"
 
 
@@ -127,18 +122,18 @@ def test_info_and_metrics(scene):
     node = durable(scene, cluster__groups=16)
     with node.wire() as wire:
         fill_noise(wire, 1)
-        fields = info(wire)
-        assert fields["loading"] == "0" and fields["aof_enabled"] == "1", fields
-        assert fields["wal_sync"] == "always" and fields["wal_accepts_writes"] == "1", fields
+        fields = wire.info("persistence")
+        assert fields["loading"] == 0 and fields["aof_enabled"] == 1, fields
+        assert fields["wal_sync"] == "always" and fields["wal_accepts_writes"] == 1, fields
         assert fields["aof_last_write_status"] == "ok" and fields["persistence_phase"] == "ready"
-        assert int(fields["wal_bytes"]) > 1 << 20 and int(fields["wal_fsyncs"]) > 0, fields
+        assert fields["wal_bytes"] > 1 << 20 and fields["wal_fsyncs"] > 0, fields
         assert float(fields["wal_fsync_p50_usec"]) > 0, fields
         assert float(fields["wal_fsync_p50_usec"]) <= float(fields["wal_fsync_p99.9_usec"]), fields
-        assert fields["raft_groups"] == "16" and "loading_start_time" not in fields, fields
+        assert fields["raft_groups"] == 16 and "loading_start_time" not in fields, fields
         metrics = node.metrics()
         for name in DISK_METRICS:
             assert name in metrics, f"no {name} in {sorted(metrics)}"
-        assert metrics["loomcache_wal_bytes_total"] >= int(fields["wal_bytes"])
+        assert metrics["loomcache_wal_bytes_total"] >= fields["wal_bytes"]
         assert metrics["loomcache_wal_fsync_seconds_sum"] > 0
         assert metrics["loomcache_wal_accepts_writes"] == 1
         assert metrics["loomcache_recovery_progress_ratio"] == 1
@@ -151,7 +146,7 @@ def test_info_and_metrics(scene):
         assert metrics["loomcache_snapshot_bytes"] > 0
         assert 0 <= metrics["loomcache_snapshot_age_seconds"] < 60
         assert 0 <= metrics["loomcache_snapshot_duration_seconds"] < 60
-        assert info(wire)["rdb_changes_since_last_save"] == "0"
+        assert wire.info("persistence")["rdb_changes_since_last_save"] == 0
     in_memory = scene.node()
     metrics = in_memory.metrics()
     for name in DISK_METRICS + SNAPSHOT_METRICS:
@@ -179,7 +174,7 @@ def test_live_settings(scene):
         for ours, redis in (("interval", b"everysec"), ("never", b"no"), ("always", b"always")):
             assert wire.ask("CONFIG", "SET", "persistence.sync", ours) == "OK"
             assert wire.ask("CONFIG", "GET", "appendfsync")[1] == redis
-            assert info(wire)["wal_sync"] == ours
+            assert wire.info("persistence")["wal_sync"] == ours
             fill(wire, 100)
             assert wire.ask("GET", "k1") == b"x" * 20
         assert wire.ask("CONFIG", "SET", "appendfsync", "everysec") == "OK"
@@ -188,7 +183,7 @@ def test_live_settings(scene):
         assert wire.ask("CONFIG", "GET", "save")[1] == b"1 50"
         for i in range(200):  # Sequential writes produce one WAL entry each.
             assert wire.ask("SET", "k", i) == "OK"
-        until(lambda: info(wire)["rdb_saves"] != "0", "a snapshot that is due")
+        until(lambda: wire.info("persistence")["rdb_saves"] != 0, "a snapshot that is due")
         assert isinstance(wire.ask("CONFIG", "SET", "persistence.dir", "/tmp"), Refused)
 
 
@@ -263,13 +258,13 @@ def while_recovering(scene, look):
 def test_recovery_is_visible(scene):
     def look(node):
         with node.wire() as wire:
-            return (wire.ask("PING"), info(wire), node.http("/health"), node.metrics(), ctl(node, "status")[0],
-                    (node.http("/readyz")[0], node.http("/livez")[0]))
+            return (wire.ask("PING"), wire.info("persistence"), node.http("/health"), node.metrics(),
+                    ctl(node, "status")[0], (node.http("/readyz")[0], node.http("/livez")[0]))
 
     long_log(scene)
     node, (pong, fields, (status, body), metrics, shown, probes), resume = while_recovering(scene, look)
     assert pong == LOADING and probes == (503, 200), (pong, probes)
-    assert fields["loading"] == "1" and "loading_loaded_perc" in fields, fields
+    assert fields["loading"] == 1 and "loading_loaded_perc" in fields, fields
     health = json.loads(body)
     assert status == 200 and health["status"] == "recovering", body
     assert 0 <= health["percent"] <= 100 and "recovery in progress" in health["reasons"][0], body
@@ -280,7 +275,7 @@ def test_recovery_is_visible(scene):
         resume()
         node.wait_ready()
         assert wire.ask("GET", "k1") == b"x" * 20 and wire.ask("PING") == "PONG"
-        assert info(wire)["loading"] == "0" and int(info(wire)["recovery_replayed_entries"]) > 0
+        assert wire.info("persistence")["loading"] == 0 and wire.info("persistence")["recovery_replayed_entries"] > 0
     assert node.http("/readyz")[0] == 200 and json.loads(node.http("/health")[1])["status"] == "ok"
 
 
@@ -385,8 +380,8 @@ def test_full_disk(scene):
         assert refused.startswith("MISCONF ") and "space" in refused, refused
         assert wire.ask("DEL", "first").startswith("MISCONF ")
         assert wire.ask("GET", "first") == b"v" and wire.ask("PING") == "PONG"
-        fields = info(wire)
-        assert fields["wal_accepts_writes"] == "0" and fields["aof_last_write_status"] == "err", fields
+        fields = wire.info("persistence")
+        assert fields["wal_accepts_writes"] == 0 and fields["aof_last_write_status"] == "err", fields
         assert "space" in fields["wal_refusal"], fields
         assert node.metrics()["loomcache_wal_accepts_writes"] == 0
         status, body = node.http("/health")
@@ -395,7 +390,8 @@ def test_full_disk(scene):
         until(lambda: wire.ask("SET", "k", "v") == "OK", "writes to be taken again")
         assert node.metrics()["loomcache_wal_accepts_writes"] == 1
         assert json.loads(node.http("/health")[1])["reasons"] == []
-        assert info(wire)["aof_last_write_status"] == "ok" and "wal_refusal" not in info(wire)
+        assert wire.info("persistence")["aof_last_write_status"] == "ok"
+        assert "wal_refusal" not in wire.info("persistence")
         assert wire.ask("GET", "first") == b"v" and wire.ask("GET", "k") == b"v"
     node.stop()
     check_phases(node)

@@ -27,11 +27,6 @@ def ask(wire, *lines):
     return [wire.line().decode() for _ in lines]
 
 
-def info(node, field):
-    with node.wire() as wire:
-        return int(re.search(rf"^{field}:(\d+)", wire.ask("INFO").decode(), re.M)[1])
-
-
 def in_memory(scene, port):
     return scene.node(**section(port))
 
@@ -195,22 +190,22 @@ def test_input_notes_and_output_count_as_client_memory(scene):
         with Wire(port) as wire, pytest.raises(OSError):
             for _ in range(256 * MIB // len(flood)):
                 wire.send(flood)
-        until(lambda n=n: info(node, "evicted_clients") == n, "the client to be evicted")
+        until(lambda n=n: node.info()["evicted_clients"] == n, "the client to be evicted")
     with Wire(port) as wire:  # A deep pipeline is slowed down instead.
         value = "v" * 20_000
         assert ask(wire, f"SET k {value}", *["GET k"] * 5000) == ["SET|+OK"] + [f"GET|${value}"] * 5000
-        until(lambda: info(node, "mem_clients_charged") == 0, "all charges to be returned")
+        until(lambda: node.info()["mem_clients_charged"] == 0, "all charges to be returned")
 
 
 def test_a_large_request_is_charged_little_more_than_its_size(scene):
     node = scene.node(**section(port := free_port()))
     with Wire(port) as wire:
         wire.send(b"SET k " + b"v" * MIB)
-        until(lambda: info(node, "mem_clients_charged") > MIB, "the request to be read")
-        assert info(node, "mem_clients_charged") < 1.3 * MIB
+        until(lambda: node.info()["mem_clients_charged"] > MIB, "the request to be read")
+        assert node.info()["mem_clients_charged"] < 1.3 * MIB
         wire.send(b"\nSTR")
         assert wire.line() == b"SET|+OK"
-        until(lambda: info(node, "mem_clients_charged") <= 1024, "the large buffer to be freed")
+        until(lambda: node.info()["mem_clients_charged"] <= 1024, "the large buffer to be freed")
         assert ask(wire, "LEN k") == [f"STRLEN|:{MIB}"]
 
 

@@ -12,7 +12,7 @@ from kit.network import Network
 from kit.preload import preloaded
 from kit.pressure import MIB
 from kit.scene import free_port
-from kit.wire import Closed, Refused
+from kit.wire import Closed, Refused, parse_info
 from randomized.database import Database
 
 NODES_MAX = 5
@@ -36,8 +36,7 @@ def ask(node, *words):
 
 
 def info(node):
-    return {name: int(value) if value.isdigit() else value
-            for name, value in re.findall(r"^(\w+):(.*)\r", ask(node, "INFO").decode(), re.M)}
+    return parse_info(ask(node, "INFO"))
 
 
 def view(node):

@@ -24,10 +24,6 @@ def verify(directory, *more, code=0):
     return ctl(None, "audit", "verify", directory, *more, code=code)[0]
 
 
-def info(wire, field):
-    return re.search(rf"^{field}:(.*)\r", wire.ask("INFO", "loomcache").decode(), re.M)[1]
-
-
 def pipeline(wire, n, *words):
     wire.send(command(*words) * n)
     return [wire.reply() for _ in range(n)]
@@ -228,8 +224,8 @@ def test_a_full_disk_holds_nobody_up(scene):
         status, page = node.http("/health")
         assert status == 200 and "cannot write the audit log" in page
         limit_files(node, "unlimited")
-        until(lambda: info(wire, "audit_written") == str(3 + 2048), "what has waited")
-        verify(directory, "--anchor", info(wire, "audit_anchor"))
+        until(lambda: wire.info("loomcache")["audit_written"] == 3 + 2048, "what has waited")
+        verify(directory, "--anchor", wire.info("loomcache")["audit_anchor"])
     assert said(directory, "changes").count("node failed 52 events were dropped") == 1
     assert node.metrics()["loomcache_audit_events_total"] == 2100 and "audit" not in node.http("/health")[1]
 
@@ -239,14 +235,14 @@ def ask_with_a_hanging_disk(scene, **options):
     with scene.node(audit__dir=directory, env=preloaded(sync_hangs=switch), **options).wire() as wire:
         assert wire.ask("SET", "k", "v") == "OK"
         switch.touch()
-        replies = [wire.ask("FLUSHALL"), wire.ask("GET", "k"), wire.ask("SWAPDB", 0, 1), info(wire, "audit_written")]
+        replies = [wire.ask("FLUSHALL"), wire.ask("GET", "k"), wire.ask("SWAPDB", 0, 1), wire.info()["audit_written"]]
         switch.unlink()
         wait_for(directory, "changes", "command accepted swapdb 0 1")
     return replies
 
 
 def test_a_disk_that_hangs_holds_nobody_up(scene):
-    assert ask_with_a_hanging_disk(scene) == ["OK", None, "OK", "3"]
+    assert ask_with_a_hanging_disk(scene) == ["OK", None, "OK", 3]
 
 
 @pytest.mark.long
@@ -269,9 +265,9 @@ def test_required_refuses_what_it_cannot_record(scene):
         replies = [known.ask(word) for word in ("MULTI", "FLUSHALL", "EXEC")]
         assert replies[1].startswith("NOAUDIT") and replies[2].startswith("EXECABORT")
         assert late.ask("AUTH", "secret").startswith("NOAUDIT") and late.ask("GET", "k").startswith("NOAUTH")
-        assert known.ask("GET", "k") == b"v" and info(known, "audit_refused") == "5"
+        assert known.ask("GET", "k") == b"v" and known.info("loomcache")["audit_refused"] == 5
         node.process.send_signal(signal.SIGHUP)
-        until(lambda: info(known, "audit_refused") == "6", "SIGHUP to be refused")
+        until(lambda: known.info("loomcache")["audit_refused"] == 6, "SIGHUP to be refused")
         limit_files(node, "unlimited")
         assert "cannot be changed at run time" in known.ask("CONFIG", "SET", "audit.required", "false")
         assert late.ask("AUTH", "secret") == "OK" and late.ask("FLUSHDB") == "OK"
@@ -298,7 +294,7 @@ def test_strangers_push_nothing_out(scene):
         for _ in range(4):
             with node.wire() as outsider:
                 assert all(reply.startswith("NOAUTH") for reply in pipeline(outsider, 250, "FLUSHALL"))
-        assert node.metrics()["loomcache_audit_events_total"] == 1002 and int(info(wire, "audit_dropped_flood")) > 0
+        assert node.metrics()["loomcache_audit_events_total"] == 1002 and wire.info()["audit_dropped_flood"] > 0
     node.stop()
     assert lines(directory, "unauthenticated")[0]["seq"] > 1, "their own lines have gone"
     assert "command accepted flushall" in said(directory, "changes") and len(said(directory, "clients")) == 3

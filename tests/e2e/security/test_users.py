@@ -10,7 +10,7 @@ import redis
 from kit import where
 from kit.cluster import Cluster
 from kit.durable import Durable
-from kit.login import NO_KEY, WRONG, info, login
+from kit.login import NO_KEY, WRONG, login
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -43,7 +43,7 @@ def test_commands_keys_and_databases(scene):
         assert app.ask("LOOM.ONCE", "token", "SET", "other", 1) == NO_KEY
         assert "internal command" in admin.ask("LOOM.USERS", "SET", 0, 0, 0, "x") == admin.ask("LOOM.USERS", "GET", 1)
         assert app.ask("RESET") == "RESET" and app.ask("ACL", "WHOAMI") == b"default"
-        assert info(admin, "acl_access_denied_db") == 2
+        assert admin.info()["acl_access_denied_db"] == 2
 
 
 def test_scripts_and_transactions_command_by_command(scene):
@@ -77,7 +77,7 @@ def test_connections_follow_their_users(scene):
     assert loses.ask("SUBSCRIBE", "secret")[2] == keeps.ask("SUBSCRIBE", "news:1")[2] == 1
     assert monitor.ask("MONITOR") == "OK"
     blocked.send(command("BLPOP", "list", 0))
-    until(lambda: info(admin, "blocked_clients") == 1, "the client to block")
+    until(lambda: admin.info()["blocked_clients"] == 1, "the client to block")
     setuser(admin, "a", "resetchannels &news:*")
     setuser(admin, "b", "-monitor")
     setuser(admin, "c", "resetkeys")
@@ -182,11 +182,11 @@ def test_no_password_is_shown_or_kept(scene):
 def test_failed_logins_wait_and_no_others(scene):
     node = scene.node(acl__login_delay="10s", users__app="on >x +ping", users__other="on >x +ping")
     admin, guesser = node.wire(), node.wire()
-    assert [guesser.ask("AUTH", "app", i) for i in range(16)] == [WRONG] * 16 and info(admin, "acl_login_waits") == 0
+    assert [guesser.ask("AUTH", "app", i) for i in range(16)] == [WRONG] * 16 and admin.info()["acl_login_waits"] == 0
     waiting = node.wire()
     # Even the correct password is delayed, or the delay would reveal whether a guess is right.
     waiting.send(command("AUTH", "app", "x") + command("PING"))
-    until(lambda: info(admin, "acl_login_waits") > 1, "the attempt to be put off")
+    until(lambda: admin.info()["acl_login_waits"] > 1, "the attempt to be put off")
     assert [admin.ask("MULTI"), admin.ask("AUTH", "app", "x")] == ["OK", "QUEUED"]
     assert admin.ask("EXEC")[0].startswith("TRYAGAIN")
     with socket.create_connection(("127.0.0.1", node.port), 20, ("127.0.0.2", 0)) as elsewhere:

@@ -6,7 +6,7 @@ import pytest
 
 from kit.cluster import Cluster, status
 from kit.durable import Durable
-from kit.login import NO_KEY, WRONG, info, login
+from kit.login import NO_KEY, WRONG, login
 from kit.loomctl import run, tool
 from kit.network import Network
 from kit.pki import Authority
@@ -103,7 +103,7 @@ def test_a_node_that_is_cut_off_or_stands_still(scene):
     assert cut.ask("GET", "k").startswith(UNSURE) and cut.ask("SLOWLOG", "GET").startswith(UNSURE)
     late = login(cluster.nodes[2], "cut")  # The last known users may log in, but only for diagnosis.
     assert late.ask("PING") == "PONG" and late.ask("READONLY").startswith(UNSURE)
-    assert info(login(cluster.nodes[2], "root"), "acl_users_confirmed") == 0
+    assert login(cluster.nodes[2], "root").info()["acl_users_confirmed"] == 0
     network.heal()
     assert answered(cut, "GET", "k").startswith("NOPERM") and late.ask("PING").startswith("NOAUTH")
     assert answered(cluster.nodes[2].wire(), "AUTH", "cut", "x") == WRONG

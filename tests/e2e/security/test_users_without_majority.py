@@ -6,7 +6,7 @@ import pytest
 from kit.cache_cluster import cache_cluster
 from kit.cluster import Cluster
 from kit.console import Console
-from kit.login import info, login
+from kit.login import login
 from kit.loomctl import run, tool
 from kit.until import until
 from kit.wire import Refused
@@ -50,7 +50,7 @@ def restart(cluster, i, **options):
 
 def check_diagnosis(node, is_replicated=True):
     wire = login(node, "app")
-    assert wire.ask("PING") == "PONG" and info(wire, "acl_users_confirmed") == 0
+    assert wire.ask("PING") == "PONG" and wire.info()["acl_users_confirmed"] == 0
     assert not isinstance(node.wire().ask("HELLO", 2, "AUTH", "app", "x"), Refused)
     for words in (("status",), ("cluster", "status"), ("cluster", "members"), ("config", "get", "*"),
                   ("plugins",), *([("cluster", "check")] if is_replicated else [])):
