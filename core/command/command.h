@@ -70,7 +70,6 @@ enum command_flag {
     /* The command does not read the values of its keys, so they are not prefetched from storage. */
     COMMAND_BLIND = 1 << 18
 };
-/* loomctl recognizes this error by the words "to be upgraded", so they must not change. */
 #define COMMAND_TOO_NEW "TRYAGAIN this command needs all nodes of the cluster to be upgraded"
 /* A log entry may contain only commands with one of the COMMAND_LOGGED flags. Commands with one of
  * the COMMAND_ROUTED flags run on a node that has their data, so nodes forward them to each other.

@@ -15,10 +15,13 @@
 
 #define REQUEST_INLINE_REPLY_BYTES 120 /* A reply up to this size is stored inside the struct. */
 /* REQUEST_NO_MEMORY is the reply of every write that lacked the memory of the process and changed
- * nothing, and of no other write. Such a write can therefore run again. */
+ * nothing, and of no other write. Such a write can run again, as after the next three errors. */
 #define REQUEST_NO_MEMORY                                                                          \
     "OOM not enough free memory for this command. Split it, lower maxmemory, or enlarge the "      \
     "container or server.process_memory_max"
+#define REQUEST_TIMED_OUT "ERR command timed out and had no effect: "
+#define REQUEST_ROLLED_BACK "OOM the command was rolled back: "
+#define REQUEST_TOO_LARGE REQUEST_ROLLED_BACK "its changes exceed server.transaction_max"
 /* REQUEST_REPLY_LOST begins every error that replaces the reply of an executed command. It is not
  * -OOM, because clients take that code as a refusal and repeat the write. */
 #define REQUEST_REPLY_LOST "ERR the command was executed but its reply "

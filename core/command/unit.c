@@ -196,13 +196,11 @@ void unit_reply_stopped(const struct unit *u, size_t reply_start, bool is_undone
         reply_error(reply, "ERR Script killed by user with %s...",
                     u->kind == UNIT_FUNCTION ? "FUNCTION KILL" : "SCRIPT KILL");
     else if (u->stop == UNIT_TIMED_OUT)
-        reply_error(reply, "ERR command timed out and had no effect: it ran for longer than "
-                           "server.command_timeout");
-    else
-        reply_error(reply,
-                    "OOM the command was rolled back: its changes %s. Split it into smaller parts",
-                    u->has_filled_log ? "cannot be recorded in one log entry"
-                                      : "exceed server.transaction_max");
+        reply_error(reply, REQUEST_TIMED_OUT "it ran for longer than server.command_timeout");
+    else if (u->has_filled_log)
+        reply_error(reply, REQUEST_ROLLED_BACK "its changes cannot be recorded in one log entry. "
+                                               "Split it into smaller parts");
+    else reply_error(reply, REQUEST_TOO_LARGE ". Split it into smaller parts");
 }
 
 static bool replied(const struct unit *u, size_t reply_start, const char *prefix)

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Usage: style.py [ROOT]
 
-This test rejects long lines, functions and files, tabs, forbidden words, and public headers that do not compile on
-their own. It examines every file that git tracks or would add. It prints each finding as path:line, then "N passed, N
-failed", counted in files.
+This test rejects long lines, functions and files, tabs, forbidden words, searches of loomctl in error texts, and
+public headers that do not compile on their own. It examines every file that git tracks or would add. It prints each
+finding as path:line, then "N passed, N failed", counted in files.
 """
 import os
 import pathlib
@@ -31,6 +31,9 @@ FORBIDDEN = [  # Each entry is (pattern, reason). The patterns are split so that
     (r"__atomic_store_n\(.*__ATOMIC_SEQ" r"_CST", "a store that qemu-user reorders: use STORE_SEQ_CST"),
     (r"^(<<<<<<<|>>>>>>>) ", "a merge conflict marker"),
 ]
+ERROR_CODES = "ERR|BUSY|CLUSTERDOWN|CROSSSLOT|EXECABORT|LOADING|MISCONF|MOVED|NO[A-Z]{4,}|OOM|TRYAGAIN|UNCERTAIN|WRONG"
+COMPARISON = r"\b(str\w*(str|cmp)|mem(mem|cmp)|slice_(begins|take|is))\("
+ERROR_SEARCH = re.compile(rf'{COMPARISON}([^,;]*(error|refusal)|[^;"]*"-?({ERROR_CODES}))|str\w*str\([^,;]*->str')
 HEADER_CHECKS = [  # Each public header is compiled on its own with these commands.
     ["gcc", "-std=c11", "-pedantic-errors", "-x", "c"],
     ["g++", "-std=c++17", "-pedantic-errors", "-x", "c++"],
@@ -66,6 +69,9 @@ def findings(path, text):
     for pattern, why in FORBIDDEN:
         for match in re.finditer(pattern, text, re.M):
             yield text.count("\n", 0, match.start()) + 1, f"{why}: {match[0]}"
+    if path.is_relative_to("tools/loomctl") and path.name != "refusal.c":
+        for match in ERROR_SEARCH.finditer(text):
+            yield text.count("\n", 0, match.start()) + 1, f"only client/refusal.c may examine errors: {match[0]}"
     if path.suffix in C_SUFFIXES:
         n_lines = sum(not COMMENT_LINE.match(line) for line in lines)
         if n_lines > FILE_LINES:
@@ -96,7 +102,7 @@ def main(root):
         path = root / name
         if name.startswith("tests/fuzz/corpus/"):
             continue
-        found = list(findings(path, data.decode("utf-8", "replace")))
+        found = list(findings(pathlib.Path(name), data.decode("utf-8", "replace")))
         if name.startswith("include/loomcache/") and path.suffix == ".h":
             found += stands_alone(root, path)
         for line, sentence in found:

@@ -12,6 +12,7 @@
 #include "core/server/survey.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/common/reply_texts.h"
 
 static const char *const apply_results[APPLY_RESULTS] = {
     "applied", "waiting",  "needs a restart", "refused",          "running",
@@ -167,7 +168,7 @@ static void run_apply_set(struct call *call)
 
     config_unlock(config);
     if (key == NULL) call_error(call, "Unknown option '%.*s'", CMD_SHOWN(pair.name, 128));
-    else if (is_agreed) call_error(call, "cluster-wide setting: change it with CONFIG SET");
+    else if (is_agreed) call_error(call, REPLY_CLUSTER_WIDE "change it with CONFIG SET");
     else if (is_secret)
         call_error(call,
                    "a secret is not sent to other members. Edit their files, and reload them");

@@ -8,18 +8,21 @@
 #include "core/server/survey.h"
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/admin/describe.h"
+#include "plugins/internal/common/reply_texts.h"
 
-#define ORIGINS_FORMAT "\1"
-#define ORIGIN_COLUMNS 8u
+#define ORIGINS_FORMAT "\4" /* It must differ from CLIENTS_FORMAT and APPLY_FORMAT. */
+#define ORIGIN_COLUMNS 9u
 
 static const char *const origin_columns[ORIGIN_COLUMNS] = {
-    "name", "value", "scope", "origin", "pending", "pending_until", "redis_name", "file_value"};
-static const char *const origin_names[] = {"default", "file", "environment", "command line",
-                                           "CONFIG SET"};
+    "name",          "value",      "scope",      "origin",     "pending",
+    "pending_until", "redis_name", "file_value", "origin_kind"};
+static const char *const origin_names[] = {ORIGIN_DEFAULT, ORIGIN_FILE, "environment",
+                                           "command line", ORIGIN_CONFIG_SET};
 
 struct origin_row {
     char origin[192], pending[OPTION_TEXT_MAX];
-    const char *until; /* The event that applies the pending value, or "" if there is none. */
+    const char *agreed_kind; /* The kind of origin in the cluster, or NULL. */
+    const char *until;       /* The event that applies the pending value, or "" if there is none. */
 };
 
 const char *origins_edited_value(const struct config *config, const struct ini *file,
@@ -53,7 +56,8 @@ static void add_origin_row(struct server *server, const struct ini *file,
 
     strcpy(row.origin, origin_names[key->origin]);
     if (config_needs_agreement(server->config, key))
-        admin_settings()->origin(server, key->name, row.origin, sizeof row.origin);
+        row.agreed_kind =
+            admin_settings()->origin(server, key->name, row.origin, sizeof row.origin);
     if (key->is_pending) {
         snprintf(row.pending, sizeof row.pending, "%s", key->loaded);
         row.until = "all files have it";
@@ -71,7 +75,8 @@ static void add_origin_row(struct server *server, const struct ini *file,
         row.pending,
         row.until,
         key->def.redis != NULL ? key->def.redis : "",
-        key->def.secret && *key->loaded != '\0' ? "***" : key->loaded};
+        key->def.secret && *key->loaded != '\0' ? "***" : key->loaded,
+        row.agreed_kind != NULL ? row.agreed_kind : origin_names[key->origin]};
 
     for (size_t i = 0; i < ORIGIN_COLUMNS; i++)
         text_add_bytes(answer, cells[i], strlen(cells[i]) + 1);

@@ -16,6 +16,7 @@
 #include "core/store/dry_run.h"
 #include "core/store/types.h"
 #include "plugins/common/rdb.h"
+#include "plugins/internal/common/reply_texts.h"
 #include "plugins/internal/keyspace/keyspace.h"
 
 #define METADATA_BYTES 10u
@@ -54,10 +55,9 @@ int dump_plugin_value(struct call *call, const struct loom_type *type, struct lo
     int rc;
 
     if (object == NULL && type->validate == NULL) {
-        call_error(call,
-                   "cannot dump a value of type %s: RESTORE could not validate it. "
-                   "Add validate() to the type",
-                   type->name);
+        call_error(
+            call, REPLY_CANNOT_DUMP "%s: RESTORE could not validate it. Add validate() to the type",
+            type->name);
         return LOOM_E_UNSUPPORTED;
     }
     le_put(metadata + 2, object != NULL ? object->ends_ms : 0, 8);

@@ -5,6 +5,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/text.h"
+#include "core/command/pending_reply.h"
 #include "plugins/internal/common/metadata.h"
 #include "plugins/internal/sources/backlog.h"
 #include "plugins/internal/sources/guard.h"
@@ -121,8 +122,8 @@ static struct loom_slice encode_write(struct guarded_unit *unit, struct pending_
     }
     if (encoded.data == NULL)
         snprintf(unit->refusal, sizeof unit->refusal,
-                 "OOM the command was rolled back: its reply exceeds value_max in [%s], or does "
-                 "not fit in memory",
+                 REQUEST_ROLLED_BACK
+                 "its reply exceeds value_max in [%s], or does not fit in memory",
                  unit->source->section);
     return encoded;
 }

@@ -3,6 +3,7 @@
 
 #include "core/base/log.h"
 #include "core/store/pool.h"
+#include "plugins/internal/common/reply_texts.h"
 #include "plugins/internal/sources/backlog.h"
 #include "plugins/internal/sources/claims.h"
 #include "plugins/internal/sources/command_keys.h"
@@ -289,9 +290,9 @@ bool reserve_refuses(struct call *call, bool replies)
     if (!reaches_state(call)) return false;
     if (replies)
         call_error(call,
-                   "database %u is reserved for the state of sources, and clients can only read "
-                   "its stream " STATE_LETTERS_KEY ". Use another database, or change [source] "
-                   "state_database",
+                   REPLY_RESERVED_DATABASE
+                   ", and clients can only read its stream " STATE_LETTERS_KEY
+                   ". Use another database, or change [source] state_database",
                    sources.state_db);
     return true;
 }

@@ -492,7 +492,7 @@ static int await_placement(struct link *link, struct error *error)
         if (n > 0) usleep(PLACEMENT_PAUSE_US);
         is_moving = link_ask(link, WORDS("LOOM.CLUSTER", "STATUS"), &status, error) == 0
                         ? link_text(status, "progress").len > 0
-                        : strstr(error->text, "LOADING") != NULL;
+                        : (link->refusal & REFUSAL_LOADING) != 0;
         freeReplyObject(status);
     }
     return interrupt_check(error);

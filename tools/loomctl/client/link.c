@@ -17,10 +17,11 @@ static struct timeval timeval_of(int ms)
 }
 
 /* broken() converts a failure of hiredis to an error. code is the errno that hiredis left. */
-static int broken(const struct link *link, int code, struct error *error)
+static int broken(struct link *link, int code, struct error *error)
 {
     const redisContext *redis = link->redis;
 
+    link->refusal = 0;
     if (redis == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot connect to %s: out of memory", link->where);
     if (tls_relay_failure(link->relay) != NULL)
@@ -50,14 +51,6 @@ static int broken(const struct link *link, int code, struct error *error)
 
 static bool has_user(const struct link *link) { return link->user != NULL && *link->user != '\0'; }
 
-/* is_temporary_error() returns true for errors that are unrelated to the password, and therefore
- * cannot contain it. */
-static bool is_temporary_error(struct loom_slice error)
-{
-    return slice_begins(error, "LOADING ") || slice_begins(error, "CLUSTERDOWN ") ||
-           slice_begins(error, "TRYAGAIN ");
-}
-
 static int authenticate(struct link *link, const char *password, struct error *error)
 {
     const char *words[] = {"AUTH", has_user(link) ? link->user : password, password};
@@ -66,14 +59,14 @@ static int authenticate(struct link *link, const char *password, struct error *e
     int rc = 0;
 
     if (reply == NULL) return broken(link, errno, error);
-    /* The node's own message is not shown, because it may contain the password. */
-    if (reply->type == REDIS_REPLY_ERROR && strstr(reply->str, "without any password") != NULL)
+    /* The node's own message is not shown, because it may contain the password, unless the error is
+     * unrelated to the password. */
+    if (refusal_of(reply) & REFUSAL_NO_PASSWORD_SET)
         rc = error_set(
             error, LOOM_E_CONFIG,
             "authentication to %s failed: a password was given, but the node has none set",
             link->where);
-    else if (reply->type == REDIS_REPLY_ERROR && is_temporary_error(bulk_of(reply)))
-        rc = link_refused(link, reply, error);
+    else if (refusal_of(reply) & REFUSAL_UNAVAILABLE) rc = link_refused(link, reply, error);
     else if (reply->type == REDIS_REPLY_ERROR)
         rc = error_set(error, LOOM_E_CONFIG,
                        "authentication to %s failed: the node refused the password for the user "
@@ -184,6 +177,7 @@ int link_open(struct link *link, const char *host, uint16_t port, const char *pa
     snprintf(link->where, sizeof link->where,
              strchr(host, ':') != NULL ? "[%.120s]:%u" : "%.120s:%u", host, port);
     errno = 0;
+    link->refusal = 0;
     if (*host == '/') snprintf(link->where, sizeof link->where, "%.120s", host);
     link->redis = *host == '/' ? redisConnectUnixWithTimeout(host, timeval_of(LINK_CONNECT_MS))
                                : redisConnectWithTimeout(host, port, timeval_of(LINK_CONNECT_MS));
@@ -209,11 +203,12 @@ void link_close(struct link *link)
 }
 
 /* Control characters in the node's message are replaced, because it is printed to a terminal. */
-int link_refused(const struct link *link, const redisReply *reply, struct error *error)
+int link_refused(struct link *link, const redisReply *reply, struct error *error)
 {
     int rc;
 
-    if (strncmp(reply->str, "NOAUTH", 6) == 0)
+    link->refusal = refusal_of(reply);
+    if (link->refusal & REFUSAL_NOAUTH)
         return error_set(error, LOOM_E_INVALID,
                          "authentication required by %s: set LOOMCTL_PASSWORD, or use -a",
                          link->where);
@@ -221,16 +216,6 @@ int link_refused(const struct link *link, const redisReply *reply, struct error 
     for (char *c = error->text; *c != '\0'; c++)
         if ((unsigned char)*c < ' ' || *c == 0x7f) *c = '?';
     return rc;
-}
-
-bool link_is_temporary(const redisReply *reply)
-{
-    const struct loom_slice text = bulk_of(reply);
-
-    return reply->type == REDIS_REPLY_ERROR &&
-           (is_temporary_error(text) || slice_begins(text, "UNCERTAIN ") ||
-            slice_begins(text, "MISCONF ") || slice_begins(text, "BUSY ") ||
-            slice_begins(text, "ERR the command was executed but"));
 }
 
 int link_ask(struct link *link, const char *const *words, redisReply **ret, struct error *error)
@@ -303,6 +288,7 @@ int link_receive_any(struct link *link, redisReply **ret, struct error *error)
 {
     void *reply = NULL;
 
+    link->refusal = 0;
     if (redisGetReply(link->redis, &reply) != REDIS_OK || reply == NULL)
         return broken(link, errno, error);
     *ret = reply;

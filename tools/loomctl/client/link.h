@@ -11,6 +11,7 @@
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
+#include "tools/loomctl/client/refusal.h"
 
 #define LINK_CONNECT_MS 3000
 #define LINK_REPLY_MS 10000
@@ -45,6 +46,9 @@ struct link {
     redisContext *redis;
     const char *user; /* Set this before link_open(). NULL means the default user. */
     char where[160];  /* "HOST:PORT" or the path of a Unix socket, for messages. */
+    /* The bits of enum refusal_bit for the error that link_refused() has reported. The next reply
+     * or failure of the connection clears them. */
+    unsigned refusal;
 };
 
 static inline struct loom_slice bulk_of(const redisReply *reply)
@@ -82,12 +86,10 @@ int link_send(struct link *link, int n_words, const struct loom_slice *words, st
 int link_receive(struct link *link, redisReply **ret, struct error *error);
 /* link_send_raw() adds commands that are already encoded as RESP. link_receive_any() is
  * link_receive(), except that it returns an error reply in *ret. link_refused() converts an error
- * reply to LOOM_E_INVALID. */
+ * reply to LOOM_E_INVALID, and sets link->refusal. */
 int link_send_raw(struct link *link, struct loom_slice commands, struct error *error);
 int link_receive_any(struct link *link, redisReply **ret, struct error *error);
-int link_refused(const struct link *link, const redisReply *reply, struct error *error);
-/* link_is_temporary() returns true for an error reply that waiting or another node can cure. */
-bool link_is_temporary(const redisReply *reply);
+int link_refused(struct link *link, const redisReply *reply, struct error *error);
 /* link_prepare_bulk() prepares the link for reading or writing all keys, and raises the timeout to
  * LINK_BULK_REPLY_MS. It returns LOOM_E_INVALID if the node redirects clients, because such a node
  * serves only the keys that it leads. */

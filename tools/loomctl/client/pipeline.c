@@ -78,7 +78,7 @@ int pipeline_run(struct pipeline *pipeline, struct link *link, struct error *err
     }
     if (rc != 0 || pipeline->refused == n) return rc;
     rc = link_refused(link, replies[pipeline->refused], error);
-    return link_is_temporary(replies[pipeline->refused]) ? (error->code = LOOM_E_IO) : rc;
+    return link->refusal & REFUSAL_TEMPORARY ? (error->code = LOOM_E_IO) : rc;
 }
 
 redisReply *pipeline_take(struct pipeline *pipeline, size_t i)

@@ -418,10 +418,7 @@ int cluster_request_change(struct link *link, const char *subcommand, const char
     for (uint64_t until_ms = clock_boot_ms() + WAIT_MS;; usleep(PAUSE_MS * 1000)) {
         int rc = link_run(link, WORDS("LOOM.CLUSTER", subcommand, value), error);
 
-        if (rc == 0 || clock_boot_ms() >= until_ms) return rc;
-        if (strstr(error->text, "no reachable leader") == NULL &&
-            strstr(error->text, "the change was proposed") == NULL)
-            return rc;
+        if (!(link->refusal & REFUSAL_NOT_COMMITTED) || clock_boot_ms() >= until_ms) return rc;
     }
 }
 

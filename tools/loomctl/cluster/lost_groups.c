@@ -22,9 +22,7 @@ static int ask_restart(struct link *link, const char *how, redisReply **ret, str
     for (unsigned attempt = 1;; attempt++) {
         int rc = link_ask(link, WORDS("LOOM.CLUSTER", "RESTART-LOST", how), ret, error);
 
-        if (rc != LOOM_E_INVALID || strstr(error->text, "TRYAGAIN") == NULL ||
-            attempt == ATTEMPTS_MAX)
-            return rc;
+        if (!(link->refusal & REFUSAL_TRYAGAIN) || attempt == ATTEMPTS_MAX) return rc;
         if (attempt % 20 == 1) fprintf(stderr, "waiting: %s\n", error->text);
         if ((rc = interrupt_check(error)) != 0) return rc;
         usleep(RETRY_PAUSE_MS * 1000);

@@ -373,7 +373,7 @@ int follow_connect(struct link *link, const struct link_address *address, struct
             0 &&
         link_run(link, WORDS("INFO", "replication"), error) == 0)
         return 0;
-    if (strstr(error->text, "authentication required") != NULL)
+    if (link->refusal & REFUSAL_NOAUTH)
         error_set(error, LOOM_E_IO, "authentication required by %s: set LOOMCTL_SOURCE_PASSWORD",
                   link->where);
     /* A refused password must not give the exit code for invalid usage. */

@@ -7,7 +7,6 @@
 #include "core/store/store.h"
 #include "plugins/common/rdb.h"
 #include "tools/loomctl/cli/progress_bar.h"
-#include "tools/loomctl/transfer/source_state.h"
 
 #define RELEASE_KEYS "500"
 #define RELEASE_FIELDS "100"
@@ -289,7 +288,7 @@ int hold_release(const struct hold *hold, struct target *target, struct error *e
         for (; rc == 0 && r.db < TARGET_DATABASES; r.db++) {
             if (hold->has_keys) rc = release_database(&r, false);
             if (rc == 0 && hold->has_fields) rc = release_database(&r, true);
-            if (rc != 0 && source_state_is_refusal(error)) rc = 0;
+            if (rc != 0 && (target->link->refusal & REFUSAL_RESERVED_DATABASE)) rc = 0;
         }
         progress_bar_clear(&r.progress);
         if (rc != 0 || target->n_reconnects == n_reconnects) return rc;

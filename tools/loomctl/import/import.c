@@ -106,12 +106,10 @@ static int check_module_value(struct feed *feed, struct module_types *known,
         if (rc == 0) rc = link_receive_any(feed->link, &reply, feed->error);
         if (rc != 0) return rc;
         known->ids[known->n++] = id;
-        struct loom_slice text = reply->type == REDIS_REPLY_ERROR ? bulk_of(reply) : WORD("");
-
-        if (slice_take(&text, "ERR Bad data format"))
+        if (refusal_of(reply) & REFUSAL_BAD_DATA)
             snprintf(known->reasons[i], sizeof *known->reasons, "%s",
-                     slice_take(&text, ": ")
-                         ? PLAIN(180, text)
+                     refusal_detail(reply).len > 0
+                         ? PLAIN(180, refusal_detail(reply))
                          : "a value of a module or plugin that the node does not have");
         freeReplyObject(reply);
     }

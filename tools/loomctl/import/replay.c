@@ -4,7 +4,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "core/command/pending_reply.h"
 #include "tools/loomctl/cli/print.h"
 
 #define REPLAY_BATCH_WRITES 4096u
@@ -49,13 +48,14 @@ static int reconnect_feed(void *arg, uint64_t *since_ns)
 static int report_refusal(struct replay *r, const struct replay_write *write)
 {
     struct error *error = r->feed->error;
+    const unsigned refusal = r->target.link->refusal;
 
-    if (strstr(error->text, "server.transaction_max") != NULL)
+    if (refusal & REFUSAL_TRANSACTION_MAX)
         error_wrap(error, "raise server.transaction_max on the target for the import");
-    else if (strstr(error->text, ": OOM ") != NULL)
+    else if (refusal & REFUSAL_OOM)
         error_wrap(error, "the target is too small. Raise its limit to at least the used_memory of "
                           "the source, or use --evict");
-    if (strstr(error->text, ": CROSSSLOT ") != NULL)
+    if (refusal & REFUSAL_CROSSSLOT)
         error_wrap(error,
                    "its keys are in several Raft groups. Set sharded = false for the database");
     return error_wrap(error, "%s",
@@ -65,12 +65,9 @@ static int report_refusal(struct replay *r, const struct replay_write *write)
 }
 
 /* These errors mean that nothing has run, and concern the transaction as a whole. */
-static bool may_divide(const struct error *error)
+static bool may_divide(const struct link *link)
 {
-    return strstr(error->text, "was rolled back") != NULL ||
-           strstr(error->text, REQUEST_NO_MEMORY) != NULL ||
-           strstr(error->text, "timed out and had no effect") != NULL ||
-           strstr(error->text, ": CROSSSLOT ") != NULL;
+    return link->refusal & (REFUSAL_ROLLED_BACK | REFUSAL_CROSSSLOT);
 }
 
 /* commit_writes() runs one group's writes. It halves a transaction that is too large or slow. */
@@ -92,7 +89,7 @@ static int commit_writes(struct replay *r, const struct replay_write *writes, si
     }
     pipeline_clear(&commands);
     if (rc != LOOM_E_INVALID) return rc;
-    if (n == 1 || !may_divide(r->feed->error)) return report_refusal(r, &writes[culprit]);
+    if (n == 1 || !may_divide(r->target.link)) return report_refusal(r, &writes[culprit]);
     rc = commit_writes(r, writes, n / 2);
     return rc != 0 ? rc : commit_writes(r, writes + n / 2, n - n / 2);
 }
@@ -140,8 +137,7 @@ static int run_in_all_groups(struct replay *r, const struct translated *command)
         if (rc == 0) rc = target_mark(&r->target, &pipeline);
     } else {
         rc = target_ask(&r->target, &pipeline);
-        if (rc == LOOM_E_INVALID && strstr(r->feed->error->text, "Library not found") != NULL)
-            rc = 0;
+        if (rc == LOOM_E_INVALID && (r->target.link->refusal & REFUSAL_NO_LIBRARY)) rc = 0;
     }
     pipeline_clear(&pipeline);
     if (rc == 0) return 0;

@@ -513,10 +513,9 @@ static int run_round(struct verify *v)
         if (rc != 0 && rc != LOOM_E_INVALID) return rc;
         for (size_t i = round->refused; i < round->n_commands; i++) {
             const redisReply *reply = pipeline_reply(round, i);
-            const struct loom_slice text = bulk_of(reply);
 
-            if (reply->type == REDIS_REPLY_ERROR && !slice_begins(text, "WRONGTYPE") &&
-                !slice_begins(text, "NOGROUP") && !slice_begins(text, "ERR no such key"))
+            if (reply->type == REDIS_REPLY_ERROR &&
+                !(refusal_of(reply) & (REFUSAL_WRONGTYPE | REFUSAL_NOGROUP | REFUSAL_NO_KEY)))
                 return link_refused(v->links[side], reply, v->error);
         }
     }
@@ -711,7 +710,7 @@ static int verify_libraries(struct verify *v)
     for (int side = 0; rc == 0 && side < SIDES; side++) {
         rc =
             link_ask(v->links[side], WORDS("FUNCTION", "LIST", "WITHCODE"), &lists[side], v->error);
-        if (rc == LOOM_E_INVALID && strstr(v->error->text, "unknown command") != NULL) rc = 0;
+        if (v->links[side]->refusal & REFUSAL_UNKNOWN_COMMAND) rc = 0;
     }
     for (int side = 0; rc == 0 && side < SIDES; side++) {
         for (size_t i = 0; lists[side] != NULL && i < lists[side]->elements; i++) {
@@ -739,7 +738,7 @@ static int ask_has_command(struct verify *v, const char *name, bool *ret)
 {
     int rc = link_run(&v->source, WORDS(name), v->error);
 
-    *ret = rc != LOOM_E_INVALID || strstr(v->error->text, "unknown command") == NULL;
+    *ret = !(v->source.refusal & REFUSAL_UNKNOWN_COMMAND);
     return rc == LOOM_E_INVALID ? 0 : rc;
 }
 

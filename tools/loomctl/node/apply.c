@@ -247,7 +247,5 @@ int apply_set(struct link *link, const struct ctl_args *args, struct error *erro
                               "keep it, put it into every member's file.",
                               error);
     freeReplyObject(reply);
-    return rc == LOOM_E_INVALID && strstr(error->text, "ERR cluster-wide setting") != NULL
-               ? APPLY_CLUSTER_WIDE
-               : rc;
+    return link->refusal & REFUSAL_CLUSTER_WIDE ? APPLY_CLUSTER_WIDE : rc;
 }

@@ -3,6 +3,7 @@
 #include <strings.h>
 
 #include "core/plugin/options.h"
+#include "plugins/internal/common/reply_texts.h"
 #include "tools/loomctl/cli/confirm.h"
 #include "tools/loomctl/cli/print.h"
 #include "tools/loomctl/cli/text_table.h"
@@ -38,6 +39,11 @@ static const redisReply *setting_named(const redisReply *settings, struct loom_s
     return NULL;
 }
 
+static bool has_origin(const redisReply *setting, const char *kind)
+{
+    return slice_is(link_text(setting, "origin_kind"), kind);
+}
+
 static bool has_pending_value(const redisReply *setting)
 {
     return link_text(setting, "pending_until").len > 0;
@@ -63,8 +69,7 @@ int config_show(struct link *link, const struct ctl_args *args, struct error *er
     for (size_t i = 0; rc == 0 && i < settings_of_node(nodes, 0)->elements; i++) {
         const redisReply *setting = settings_of_node(nodes, 0)->element[i];
 
-        if (args->all || has_pending_value(setting) ||
-            !slice_is(link_text(setting, "origin"), "default"))
+        if (args->all || has_pending_value(setting) || !has_origin(setting, ORIGIN_DEFAULT))
             rc = text_table_add_map(&table, setting, error);
     }
     rc = text_table_end(&table, rc, args->json);
@@ -88,8 +93,7 @@ static bool is_same_setting(const redisReply *a, const redisReply *b)
 {
     static const char *const fields[] = {"value", "pending", "pending_until"};
 
-    if (a == NULL || b == NULL)
-        return a == b || slice_is(link_text(a != NULL ? a : b, "origin"), "default");
+    if (a == NULL || b == NULL) return a == b || has_origin(a != NULL ? a : b, ORIGIN_DEFAULT);
     for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
         if (!slice_equal(link_text(a, fields[i]), link_text(b, fields[i]))) return false;
     return true;
@@ -166,7 +170,7 @@ static int add_differences(struct difference_table *d, bool are_local, struct er
 static bool lacks_agreed_values(const redisReply *settings)
 {
     for (size_t i = 0; i < settings->elements; i++)
-        if (slice_is(link_text(settings->element[i], "origin"), "this node only")) return true;
+        if (has_origin(settings->element[i], ORIGIN_UNAPPLIED)) return true;
     return false;
 }
 
@@ -231,7 +235,7 @@ static const char *describe_change(const redisReply *settings, const char *key)
     bool is_member = cluster != NULL && slice_is(link_text(cluster, "value"), "true");
 
     if (is_member && slice_is(link_text(setting, "scope"), "cluster"))
-        return !slice_begins(link_text(setting, "origin"), "CONFIG SET at ")
+        return !has_origin(setting, ORIGIN_CONFIG_SET)
                    ? "OK. The change applies to all members. Their files have the same value."
                : slice_is(link_text(mode, "value"), "cache")
                    ? "OK. The change applies to all members. It lasts until all of them have "
@@ -354,7 +358,7 @@ int config_run_set(struct link *link, const struct ctl_args *args, struct error 
         rc = run_change(link, "SET", args, error);
         if (rc == 0) return print_done(args->json, config_describe_change(link, args->words[0]));
     }
-    if (rc != 0 && strstr(error->text, "ERR Unknown option") != NULL)
+    if (rc != 0 && (link->refusal & REFUSAL_UNKNOWN_SETTING))
         suggest_setting(link, args->words[0], error);
     return rc;
 }
@@ -372,7 +376,7 @@ static bool is_reset(const redisReply *settings, const redisReply *setting,
 
     for (int i = 0; i < args->n_words; i++)
         is_named |= setting_named(settings, slice_of_text(args->words[i])) == setting;
-    return is_named && slice_begins(link_text(setting, "origin"), "CONFIG SET");
+    return is_named && has_origin(setting, ORIGIN_CONFIG_SET);
 }
 
 /* A node can be above its limit while its policy protects the keys. */

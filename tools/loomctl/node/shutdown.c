@@ -25,7 +25,7 @@ static int check_may_shut_down(struct link *link, struct error *error)
 {
     int rc = link_run(link, WORDS("SHUTDOWN", "ABORT"), error);
 
-    return rc == LOOM_E_INVALID && strstr(error->text, "No shutdown in progress") != NULL ? 0 : rc;
+    return link->refusal & REFUSAL_NO_SHUTDOWN ? 0 : rc;
 }
 
 /* If the setting cannot be read, the node counts as having no such backend. */

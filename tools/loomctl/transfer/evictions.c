@@ -5,7 +5,6 @@
 #include <time.h>
 
 #include "core/base/clock.h"
-#include "tools/loomctl/transfer/source_state.h"
 
 #define TRIES_MAX 100
 #define PAUSE_NS 100000000L
@@ -29,15 +28,14 @@ static int ask_groups(struct link *link, const char *command, const char *operan
         if (rc == 0) rc = link_receive_any(link, &reply, error);
         if (rc != 0) return rc;
         bool is_error = reply->type == REDIS_REPLY_ERROR;
-        bool may_pass = is_error && strstr(reply->str, "to be upgraded") == NULL &&
-                        (slice_begins(bulk_of(reply), "TRYAGAIN") ||
-                         slice_begins(bulk_of(reply), "UNCERTAIN") ||
-                         slice_begins(bulk_of(reply), "CLUSTERDOWN"));
+        const unsigned refusal = refusal_of(reply);
+        bool may_pass = (refusal & (REFUSAL_TRYAGAIN | REFUSAL_UNCERTAIN | REFUSAL_CLUSTERDOWN)) &&
+                        !(refusal & REFUSAL_NEEDS_UPGRADE);
 
         if (is_error) rc = link_refused(link, reply, error);
         else if (ret != NULL && reply->type == REDIS_REPLY_INTEGER) *ret = (uint64_t)reply->integer;
         else if (ret != NULL) rc = link_unexpected(link, command, error);
-        if (is_error && link_is_temporary(reply)) rc = error->code = LOOM_E_IO;
+        if (refusal & REFUSAL_TEMPORARY) rc = error->code = LOOM_E_IO;
         freeReplyObject(reply);
         if (!may_pass || n_tries == TRIES_MAX) return rc;
         nanosleep(&(struct timespec){0, PAUSE_NS}, NULL);
@@ -81,7 +79,7 @@ int evictions_begin(struct evictions *evictions, struct link *link, bool are_all
     /* Redis has only the counter in INFO. */
     if (ask_cluster_count(link, &evictions->n_before, error) == 0)
         evictions->scope = EVICTIONS_OF_CLUSTER;
-    else if (strstr(error->text, "unknown command") != NULL &&
+    else if ((link->refusal & REFUSAL_UNKNOWN_COMMAND) &&
              ask_node_count(link, &evictions->n_before, error) == 0)
         evictions->scope = EVICTIONS_OF_NODE;
     else if (!are_allowed)
@@ -132,7 +130,7 @@ static int check_lasting(struct evictions *evictions, struct link *link, struct 
         if (link_run(link, WORDS("SELECT", digits), error) != 0 ||
             ask_groups(link, "DBSIZE", NULL, &n, error) != 0) {
             /* A reserved database evicts nothing, and its pending writes leave it at once. */
-            if (source_state_is_refusal(error)) continue;
+            if (link->refusal & REFUSAL_RESERVED_DATABASE) continue;
             return error_wrap(error, "cannot count the written keys, which only --evict allows");
         }
         if (n < n_expected)

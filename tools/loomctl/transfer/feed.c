@@ -51,14 +51,11 @@ void feed_skip(struct feed *feed, const char *origin, const char *why)
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
-static bool may_repeat(const struct feed_write *write, const redisReply *reply)
+static bool may_repeat(const struct feed_write *write, unsigned refusal)
 {
-    if (reply->type != REDIS_REPLY_ERROR) return false;
-    if (write->is_part && slice_begins(bulk_of(reply), "UNCERTAIN")) return false;
-    return slice_begins(bulk_of(reply), "TRYAGAIN") ||
-           slice_begins(bulk_of(reply), "CLUSTERDOWN") ||
-           (write->restores && slice_begins(bulk_of(reply), "OOM")) ||
-           (write->restores && slice_begins(bulk_of(reply), "UNCERTAIN"));
+    if (refusal & REFUSAL_UNCERTAIN) return write->restores && !write->is_part;
+    if (refusal & REFUSAL_OOM) return write->restores;
+    return refusal & (REFUSAL_TRYAGAIN | REFUSAL_CLUSTERDOWN);
 }
 
 static int receive_outcome(struct feed *feed, const struct feed_write *write, redisReply **ret)
@@ -74,37 +71,35 @@ static int receive_outcome(struct feed *feed, const struct feed_write *write, re
  * write must be retried, and the feed's error holds the reason. */
 static int handle_outcome(struct feed *feed, struct feed_write *write, const redisReply *reply)
 {
-    const redisReply *refusal = reply->type == REDIS_REPLY_ERROR ? reply : NULL;
+    const unsigned refusal = refusal_of(reply);
+    /* A part finds no key if the earlier parts have been evicted. */
+    bool was_evicted = write->is_part && feed->evictions.are_allowed && (refusal & REFUSAL_NO_KEY);
 
-    if (refusal != NULL && write->is_part && feed->evictions.are_allowed &&
-        slice_begins(bulk_of(refusal), "ERR no such key"))
-        refusal = NULL; /* The earlier parts have been evicted. */
-    if (refusal == NULL) {
+    if (reply->type != REDIS_REPLY_ERROR || was_evicted) {
         if (feed->is_dry_run && reply->integer > 0 && feed->n_replaced++ < FEED_NAMED_MAX)
             text_add(&feed->replaced, "%s%s", feed->replaced.used > 0 ? "; " : "", write->origin);
         feed->n_done += !write->has_more;
         evictions_expect(&feed->evictions, write->db, write->lasts_ms);
         feed->done_bytes += write->memory_bytes;
-    } else if (feed->partial && write->restores &&
-               slice_begins(bulk_of(refusal), "ERR Bad data format")) {
-        struct loom_slice reason = bulk_of(refusal);
-        bool is_given = slice_take(&reason, "ERR Bad data format: ");
+    } else if (feed->partial && write->restores && (refusal & REFUSAL_BAD_DATA)) {
+        const struct loom_slice reason = refusal_detail(reply);
 
         feed_skip(feed, write->origin,
-                  is_given ? PLAIN(180, reason) : "the node cannot read this value");
+                  reason.len > 0 ? PLAIN(180, reason) : "the node cannot read this value");
     } else {
-        int rc = link_refused(feed->link, refusal, feed->error);
+        int rc = link_refused(feed->link, reply, feed->error);
 
-        if (slice_begins(bulk_of(refusal), "OOM")) {
-            snprintf(feed->refusal, sizeof feed->refusal, "%s", PLAIN(90, bulk_of(refusal)));
+        if (refusal & REFUSAL_OOM) {
+            snprintf(feed->refusal, sizeof feed->refusal, "%s", PLAIN(90, bulk_of(reply)));
+            feed->is_at_maxmemory = refusal & REFUSAL_MAXMEMORY;
             feed->full_db = write->db;
             if (!write->restores)
                 error_wrap(feed->error, "the target is too small. Raise its limit to at "
                                         "least the used_memory of the source, or use --evict");
         }
-        if (feed->reconnect != NULL && link_is_temporary(reply))
+        if (feed->reconnect != NULL && (refusal & REFUSAL_TEMPORARY))
             return feed->error->code = LOOM_E_IO;
-        return may_repeat(write, reply) ? 0 : rc;
+        return may_repeat(write, refusal) ? 0 : rc;
     }
     write->done = true;
     return 0;
@@ -188,7 +183,7 @@ static int send_batch(struct feed *feed)
         n_tries = *feed->refusal != '\0' && feed->n_done == n_done ? n_tries + 1 : 0;
         n_done = feed->n_done;
         /* Any other OOM error names the limit that this one key exceeds. */
-        if (n_tries == FULL_TRIES_MAX && strstr(feed->refusal, "'maxmemory'") == NULL) {
+        if (n_tries == FULL_TRIES_MAX && !feed->is_at_maxmemory) {
             rc = error_wrap(feed->error, "the target is too small for %s", undone->origin);
             break;
         }

@@ -48,8 +48,9 @@ struct feed {
      * and of those that it has not. */
     uint64_t start_bytes, done_bytes, left_bytes, n_left;
     uint64_t full_db, batch_bytes;
-    char refusal[96]; /* The OOM reply to a write of the last batch, or "". */
-    uint64_t db;      /* The link's database after all sent commands have run. */
+    char refusal[96];     /* The OOM reply to a write of the last batch, or "". */
+    bool is_at_maxmemory; /* True if that reply is about the limit of the data. */
+    uint64_t db;          /* The link's database after all sent commands have run. */
     /* The findings of a dry run: the keys that exist, the origins of the first of them, and the
      * distinct origins of the commands without a key. */
     uint64_t n_replaced;

@@ -17,12 +17,6 @@ int source_state_database(struct link *link, uint64_t *ret, struct error *error)
     return rc;
 }
 
-bool source_state_is_refusal(const struct error *error)
-{
-    return strstr(error->text, ": ERR database ") != NULL &&
-           strstr(error->text, " is reserved") != NULL;
-}
-
 static int add_node_state(struct link *link, struct source_state *state, struct error *error)
 {
     redisReply *info = NULL;
@@ -83,7 +77,7 @@ static bool is_size_refused(struct link *link, long long *ret_keys)
 
     if (link_ask(link, WORDS("DBSIZE"), &size, &error) == 0) *ret_keys = size->integer;
     freeReplyObject(size);
-    return source_state_is_refusal(&error);
+    return link->refusal & REFUSAL_RESERVED_DATABASE;
 }
 
 int source_state_find(struct link *link, const struct ctl_args *args, bool is_target,

@@ -11,9 +11,6 @@
 
 /* source_state_database() sets *ret to SOURCE_STATE_NONE for a server that has no such setting. */
 int source_state_database(struct link *link, uint64_t *ret, struct error *error);
-/* source_state_is_refusal() returns true if a command has failed because its database is
- * reserved. */
-bool source_state_is_refusal(const struct error *error);
 
 /* A member knows only its own Raft groups, so each number is the highest of any member. */
 struct source_state {

@@ -327,8 +327,12 @@ static int begin_transaction(struct target *t, const struct target_group *group,
         rc =
             check_marker(t, group, pipeline_reply(&pipeline, pipeline.n_commands - 3), ret_has_run);
     /* If DISCARD fails, the next command finds the broken link. */
-    if (rc != LOOM_E_IO && (rc != 0 || (ret_has_run != NULL && *ret_has_run)))
+    if (rc != LOOM_E_IO && (rc != 0 || (ret_has_run != NULL && *ret_has_run))) {
+        const unsigned refusal = t->link->refusal;
+
         link_run(t->link, WORDS("DISCARD"), &(struct error){0});
+        t->link->refusal = refusal;
+    }
     pipeline_clear(&pipeline);
     return rc;
 }

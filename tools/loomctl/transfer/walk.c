@@ -53,9 +53,9 @@ static int visit_key(struct walk *w, const redisReply *key)
     if (rc == 0) rc = link_receive_any(w->from, &dump, w->error);
     if (rc != 0) return rc;
     if (dump->type == REDIS_REPLY_ERROR) {
-        if (w->undumpable != NULL && slice_begins(bulk_of(dump), "ERR cannot dump"))
+        if (w->undumpable != NULL && (refusal_of(dump) & REFUSAL_CANNOT_DUMP))
             rc = w->undumpable(w->arg, &(struct walk_key){.db = w->db, .name = bulk_of(key)},
-                               dump->str + strlen("ERR "));
+                               strchr(dump->str, ' ') + 1);
         else rc = link_refused(w->from, dump, w->error);
     } else if (dump->type == REDIS_REPLY_STRING && (expiry_ms > 0 || expiry_ms == -1)) {
         rc = w->visit(w->arg, &(struct walk_key){w->db, bulk_of(key), bulk_of(dump),
@@ -163,7 +163,7 @@ int walk_count(struct walk *w)
         if (rc == LOOM_E_INVALID && db == 1) break;
         if (rc == 0) rc = link_send(w->from, 1, &dbsize, w->error);
         if (rc == 0) rc = receive_number(w, "DBSIZE", &w->n_keys[db]);
-        if (rc != 0 && !source_state_is_refusal(w->error)) return rc;
+        if (rc != 0 && !(w->from->refusal & REFUSAL_RESERVED_DATABASE)) return rc;
         w->n_expected += (uint64_t)w->n_keys[db];
     }
     return select_database(w->from, 0, w->error);
@@ -202,8 +202,8 @@ int walk_libraries(struct walk *walk, redisReply **ret)
     if (rc == 0) rc = link_receive_any(walk->from, &reply, walk->error);
     if (rc != 0) return rc;
     if (reply->type == REDIS_REPLY_STRING && reply->len > RDB_TAIL_BYTES) *ret = reply;
-    else if (reply->type == REDIS_REPLY_ERROR && strstr(reply->str, "unknown command") == NULL &&
-             strstr(reply->str, "to be upgraded") == NULL)
+    else if (reply->type == REDIS_REPLY_ERROR &&
+             !(refusal_of(reply) & (REFUSAL_UNKNOWN_COMMAND | REFUSAL_NEEDS_UPGRADE)))
         rc = link_refused(walk->from, reply, walk->error);
     if (*ret == NULL) freeReplyObject(reply);
     return rc;

@@ -13,6 +13,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "plugins/internal/cluster/membership/scale.h"
+#include "plugins/internal/common/reply_texts.h"
 #include "plugins/internal/common/state_file.h"
 
 #define SAVE_EVERY_MS 1000u
@@ -226,8 +227,7 @@ int membership_table_propose(struct cluster *c, const struct members_command *co
     }
     if (sent) return 0;
     return error_set(error, LOOM_E_STATE,
-                     "cannot change the membership: the membership group has no reachable leader. "
-                     "Try again, or use another node");
+                     REPLY_NO_MEMBERSHIP_LEADER ". Try again, or use another node");
 }
 
 bool membership_table_leave(struct cluster *c, uint64_t now_ms)

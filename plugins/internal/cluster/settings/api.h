@@ -20,9 +20,11 @@ struct settings_service {
      * among them change only on this node. [the client's thread] */
     void (*change)(struct call *call, const struct config_pair *pairs, size_t n_pairs,
                    unsigned flags);
-    /* origin() describes where the value of a cluster-wide setting comes from, or leaves `ret` as
-     * it is for a default. [any-thread] */
-    void (*origin)(const struct server *server, const char *name, char *ret, size_t capacity);
+    /* origin() describes where the value of a cluster-wide setting comes from, and returns one
+     * of the ORIGIN_* texts of reply_texts.h. For a default, it leaves `ret` as it is and returns
+     * NULL. [any-thread] */
+    const char *(*origin)(const struct server *server, const char *name, char *ret,
+                          size_t capacity);
 };
 
 /* Another plugin provides this service, to learn what the cluster expects and this node lacks. */

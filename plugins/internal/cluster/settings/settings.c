@@ -9,14 +9,14 @@
 #include "core/server/login.h"
 #include "plugins/internal/cluster/options.h"
 #include "plugins/internal/cluster/settings/settings_private.h"
+#include "plugins/internal/common/reply_texts.h"
 
 #define COMMIT_POLL_MS 10u
 /* This is not cluster.wait, which may be 0, or so long that other requests and loomctl time out. */
 #define COMMIT_WAIT_MS 3000u
 #define REQUESTS_MAX 256u
 #define UNCOMMITTED                                                                                \
-    "UNCERTAIN the change was proposed, but this node has not seen it committed. Send the "        \
-    "command again"
+    REPLY_UNCOMMITTED ", but this node has not seen it committed. Send the command again"
 #define START_CONFLICT                                                                             \
     "this node's configuration conflicts with the cluster-wide settings. Correct it, or change "   \
     "them at another member and delete this node's file 'members'"
@@ -153,22 +153,29 @@ static struct settings_request *take_request(struct settings *s)
     return request;
 }
 
-static void describe_origin(const struct server *server, const char *name, char *ret,
-                            size_t capacity)
+static const char *describe_origin(const struct server *server, const char *name, char *ret,
+                                   size_t capacity)
 {
     struct settings *s = settings_of(server);
     struct settings_protocol *p = &s->protocol;
+    const char *kind = NULL;
 
     pthread_mutex_lock(&p->lock);
     const struct setting agreed = setting_find(settings_fields_of(&p->record).list, name);
 
     if (p->record.used == 0 || *p->failure != '\0' ||
-        strcmp(setting_find(text_bytes(&s->unapplied), name).value, SETTING_DEFAULT) != 0)
+        strcmp(setting_find(text_bytes(&s->unapplied), name).value, SETTING_DEFAULT) != 0) {
+        kind = ORIGIN_UNAPPLIED;
         snprintf(ret, capacity, "this node only");
-    else if (*agreed.author != '\0') snprintf(ret, capacity, "CONFIG SET at %s", agreed.author);
-    else if (strcmp(agreed.value, SETTING_DEFAULT) != 0)
+    } else if (*agreed.author != '\0') {
+        kind = ORIGIN_CONFIG_SET;
+        snprintf(ret, capacity, "CONFIG SET at %s", agreed.author);
+    } else if (strcmp(agreed.value, SETTING_DEFAULT) != 0) {
+        kind = ORIGIN_FILE;
         snprintf(ret, capacity, "the members' files");
+    }
     pthread_mutex_unlock(&p->lock);
+    return kind;
 }
 
 const struct settings_service settings_service = {change_for_client, describe_origin};

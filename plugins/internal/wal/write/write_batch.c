@@ -15,7 +15,7 @@
 /* A longer reply is not logged. Its client gets an error if the leader is lost before it
  * replies. */
 #define KEPT_REPLY_BYTES_MAX (16u << 20)
-#define TOO_LARGE "OOM the command was rolled back: its changes cannot be recorded in one log entry"
+#define TOO_LARGE REQUEST_ROLLED_BACK "its changes cannot be recorded in one log entry"
 #define SMALL_BYTES (16u << 10) /* A reply up to this size is logged even if memory is scarce. */
 
 /* ---- undo ------------------------------------------------------------------------------------ */
