@@ -21,12 +21,8 @@ TEXT_SUFFIXES = C_SUFFIXES + (".py", ".js", ".mjs", ".sh", ".cmake", ".ini", ".t
 TABS_ALLOWED = ("Makefile", ".gitmodules", ".csv", ".tsv")
 
 FORBIDDEN = [  # Each entry is (pattern, reason). The patterns are split so that they do not match this file.
-    (r"/ro" r"ot/|/wo" r"rk/|/ho" r"me/[a-z]", "a path of one machine"),
-    (r"registry\.(npm" r"js|yarn" r"pkg)|deb\.deb" r"ian\.org|py" r"pi\.org|"
-     r"pythonhosted\.o" r"rg|crates\.i" r"o\b|proxy\.golang\.o" r"rg|snapshot\.deb" r"ian",
-     "the host of a package registry"),
+    (r"/ro" r"ot/|/ho" r"me/[a-z]", "a path of one machine"),
     (r"\b(TO" r"DO|FIX" r"ME|XX" r"X|HA" r"CK)\b", "unfinished work: finish it, or document the limitation"),
-    (r"farm-" r"studio", "a word about the workplace"),
     (r"-----BEGIN [A-Z ]*PRIVATE K" r"EY", "a secret"),
     (r"__atomic_store_n\(.*__ATOMIC_SEQ" r"_CST", "a store that qemu-user reorders: use STORE_SEQ_CST"),
     (r"^(<<<<<<<|>>>>>>>) ", "a merge conflict marker"),

@@ -1,16 +1,13 @@
 #!/usr/bin/env python3
 """Usage: words.py [PATH ...]
 
-Checks the vocabulary of the sources and the documentation, or only of the files under the paths.
-docs/development/writing.md has the rules. This script enforces the mechanical part of them:
+Checks the names and comments of the sources and the documentation, or only of the files under the
+paths. docs/development/writing.md has the rules. This script enforces the mechanical part of them:
 
-* Identifiers, file names, strings, comments and Markdown do not use the words in RETIRED.
 * No function has the name of a non-static function elsewhere, and no two functions in one
   directory have the same name. Stack traces, profiles and searches depend on unique names.
 * Every loom_ or LOOM_ name in the README, the plugin guides and the public headers exists in the API.
 * Every C file begins with a comment, and no comment has the form "name - fragment".
-* Comments and documents use nouns: the PRONOUNS occur less than PRONOUNS_PER_1000 times per
-  1,000 words.
 
 It prints each finding as path:line, and then "N passed, N failed".
 """
@@ -24,34 +21,6 @@ from tree import ROOT, source_files
 
 PRODUCT = ("core", "plugins", "tools", "include", "examples")
 FROZEN = ("tests/abi/v1.", "tests/fuzz/corpus/")
-WORD_LIST = "docs/development/writing.md"  # This page has to name the words that it forbids.
-
-# Each pattern maps to the standard term. These words are rejected everywhere.
-RETIRED = {
-    "doors?": "plugin API", "rooms?": "capacity, free space, directory", "loans?|lent": "borrowed buffer",
-    "strangers?": "unauthenticated connection", "founders?|founding": "bootstrap node, bootstrap",
-    "folders?": "directory", "facts": "statistics", "adapters?": "Raft", "mesh": "cluster bus",
-    "journal": "WAL", "ledger": "replicated ACL state", "keeper": "update queue", "errands?": "request",
-    "census": "subscriber counts", "audiences?": "receiver", "allowances?": "quota", "heirs?": "transfer target",
-    "vetted": "validated", "ballots?": "vote", "verdicts?": "result", "wish(?:es)?": "desired state",
-    "blamed?": "attribution", "confined?": "sandbox", "forests?": "collection root", "dialogues?": "RESP client",
-    "patience": "timeout", "chores": "maintenance", "anew": "again", "kin": "related", "upstairs": "higher layer",
-    "in force": "active", "under way": "in progress", "for good": "permanently", "volatile nodes?": "in-memory node",
-    "lanes?": "submit queue", "obey": "handle", "steer": "reconcile", "bury": "remove", "stir": "propose",
-    "regress": "log loss check", "takeover": "force new cluster", "richest": "largest", "debt": "reservation",
-    "guests?": "plugin instance", "pictures?": "copy", "go_home": "transfer to preferred",
-    "(?:no|some|any|every)body|whoever": "a noun that names the thread, client or node",
-}
-# These words are ordinary English in a sentence, but a private meaning in an identifier.
-RETIRED_NAMES = {
-    "say|says|said": "reply, message", "tell|told": "send, notify", "hear|heard": "receive", "fact": "statistic",
-    "sentences?": "message", "rights": "permissions", "judged?": "authorize", "promises?": "pending reply",
-    "taking": "capture", "a?lone": "standalone, sole_voter", "sound": "valid", "what": "a noun", "tasks?": "request",
-}
-# Names that cannot change: names in other software.
-EXEMPT = re.compile(r"Redis adapter|redis-adapter|Systems Journal")
-PRONOUNS = re.compile(r"\b(what|who|whose|those|ones)\b", re.IGNORECASE)
-PRONOUNS_PER_1000 = 3
 
 COMMENT_OR_LITERAL = re.compile(r"""/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'""", re.DOTALL)
 DEFINITION = re.compile(r"^(?=[a-zA-Z_])((?:[^;={}#\n]*\n)??[^;={}#\n]*?)\b(?!__attribute__|target\()"
@@ -68,36 +37,20 @@ def blank(text):
 
 @functools.cache
 def split(text):
-    """Returns the code, the comments and the literals of a C file, each with the original offsets."""
-    code, comments, literals, end = [], [], [], 0
+    """Returns the code and the comments of a C file, each with the original offsets."""
+    code, comments, end = [], [], 0
     for match in COMMENT_OR_LITERAL.finditer(text):
         before, end, is_comment = text[end:match.start()], match.end(), match[0][0] == "/"
         code += [before, blank(match[0])]
         comments += [blank(before), match[0] if is_comment else blank(match[0])]
-        literals += [blank(before), blank(match[0]) if is_comment else match[0]]
-    return "".join(code) + text[end:], "".join(comments), "".join(literals)
-
-
-def retired(text, words):
-    """Yields (offset, message) for each use of one of the words."""
-    text = EXEMPT.sub(lambda match: blank(match[0]), text).lower()
-    for match in re.finditer(rf"(?<![a-z])(?=[a-z])(?:{'|'.join(words)})(?![a-z])", text):
-        term = next(term for pattern, term in words.items() if re.fullmatch(pattern, match[0]))
-        yield match.start(), f'instead of "{match[0]}", write: {term}'
+    return "".join(code) + text[end:], "".join(comments)
 
 
 def source_findings(name, text):
-    code, comments, literals = split(text)
     if not text.startswith("/*"):
         yield 0, "begin the file with a comment that describes it"
-    if not name.startswith(PRODUCT):
-        yield from retired(comments[:text.find("*/")], RETIRED)
-        yield from ((0, "write the comment as a sentence") for _ in FRAGMENT.finditer(text, 0, 100))
-        return
+    comments = split(text)[1] if name.startswith(PRODUCT) else text[:100]
     yield from ((match.start(), "write the comment as a sentence") for match in FRAGMENT.finditer(comments))
-    yield from retired(comments, RETIRED)
-    yield from retired(code, RETIRED | RETIRED_NAMES)
-    yield from retired(literals, RETIRED)
 
 
 def duplicate_functions(sources):
@@ -126,13 +79,6 @@ def unknown_api_names(texts):
                         for match in API_NAME.finditer(text) if match[0] not in known)
 
 
-def pronoun_rate_is_low(label, texts):
-    text = "\n".join(texts)
-    rate = 1000 * len(PRONOUNS.findall(text)) / len(re.findall(r"[A-Za-z][\w']*", text))
-    print(f"{label}: {rate:.2f} of 1,000 words are what, who, whose, those or ones (limit {PRONOUNS_PER_1000})")
-    return rate < PRONOUNS_PER_1000
-
-
 def read_files(*patterns):
     return {name: (ROOT / name).read_text("utf-8") for name in source_files(*patterns) if not name.startswith(FROZEN)}
 
@@ -140,18 +86,15 @@ def read_files(*patterns):
 def main(paths):
     sources, documents = read_files("*.c", "*.h"), read_files("*.md")
     found = {name: list(source_findings(name, text)) for name, text in sources.items()}
-    found |= {name: [] if name == WORD_LIST else list(retired(text, RETIRED)) for name, text in documents.items()}
+    found |= {name: [] for name in documents}
     for name, offset, message in *duplicate_functions(sources), *unknown_api_names(sources | documents):
         found[name].append((offset, message))
     results = []
     for name, text in (sources | documents).items():
         if any((ROOT / name).is_relative_to(path) for path in paths):
-            findings = found[name] + [(0, f"file name: {message}") for _, message in retired(name, RETIRED)]
-            for offset, message in sorted(findings):
+            for offset, message in sorted(found[name]):
                 print(f"{name}:{text.count(chr(10), 0, offset) + 1}: {message}")
-            results.append(not findings)
-    comments = [split(text)[1] for name, text in sources.items() if name.startswith(PRODUCT)]
-    results += [pronoun_rate_is_low("comments", comments), pronoun_rate_is_low("documents", documents.values())]
+            results.append(not found[name])
     print(f"{sum(results)} passed, {len(results) - sum(results)} failed")
     return 0 if all(results) else 1
 

@@ -54,8 +54,8 @@ class Kubernetes:
         self.log = scene.directory / "sts.log"
         with open(self.log, "wb") as log:
             self.process = subprocess.Popen(
-                [sys.executable, sts.__file__, "up", "-f", manifest, "--backend", "netns", "--subnet",
-                 subnet, "--state", self.state, "--ttl", "1"],
+                [sys.executable, sts.__file__, "up", "-f", manifest, "--subnet", subnet,
+                 "--state", self.state, "--ttl", "1"],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         scene.cleanups.append(self.down)
         until(self.is_up, "the emulator to come up", 20)
