@@ -42,12 +42,6 @@ def tool(name):
     return found or (str(unpacked) if unpacked.exists() else None)
 
 
-def traces():
-    """Returns the directory of the cache traces, which may not exist."""
-    given = os.environ.get("LOOMCACHE_TRACES")
-    return pathlib.Path(given) if given else SOURCE.parent / "shared" / "traces"
-
-
 @functools.cache
 def _cmake_variable(directory, name):
     cache = directory / "CMakeCache.txt"

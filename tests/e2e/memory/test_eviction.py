@@ -6,6 +6,7 @@ from the traces' REFERENCE.csv, or from a model in this file if that table has n
 """
 import csv
 import gzip
+import os
 from collections import OrderedDict, deque
 
 import pytest
@@ -16,13 +17,16 @@ from kit.wire import command
 POLICIES = {"lru": "LRU", "fifo": "FIFO", "sieve": "SIEVE", "s3fifo": "S3-FIFO"}
 
 
+def trace_file(name):
+    if not (directory := os.environ.get("LOOMCACHE_TRACES")):
+        pytest.skip("the cache traces are not in the repository: set LOOMCACHE_TRACES to their directory")
+    return os.path.join(directory, name)
+
+
 def keys_of(trace, limit=None):
     if "thread" in where.sanitized():
         pytest.skip("one client replays a trace: minutes under the thread sanitizer, and nothing to race with")
-    path = where.traces() / f"{trace}.csv.gz"
-    if not path.exists():
-        pytest.skip(f"the trace {path} is absent: set LOOMCACHE_TRACES to the folder of traces")
-    with gzip.open(path, "rt") as lines:
+    with gzip.open(trace_file(f"{trace}.csv.gz"), "rt") as lines:
         keys = [line.split(",", 1)[0] for _, line in zip(range(limit or 1 << 60), lines)]
     assert len(keys) == limit or not limit and len(keys) > 50_000
     return keys
@@ -30,7 +34,7 @@ def keys_of(trace, limit=None):
 
 def expected(trace, fraction):
     """Returns (cache size, {policy: miss ratio}) from REFERENCE.csv."""
-    with open(where.traces() / "REFERENCE.csv", encoding="ascii") as table:
+    with open(trace_file("REFERENCE.csv"), encoding="ascii") as table:
         rows = [row for row in csv.DictReader(table)
                 if row["trace"] == trace and row["fraction_of_unique"] == fraction]
     ratios = {ours: float(row["miss_ratio"]) for row in rows for ours, theirs in POLICIES.items()

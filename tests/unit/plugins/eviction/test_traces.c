@@ -1,5 +1,5 @@
 /* This file compares miss ratios on real traces with a reference simulator. The traces are not in the repository.
- * LOOMCACHE_TRACES names their directory, and the default is ../shared/traces relative to the source tree.
+ * LOOMCACHE_TRACES names their directory, and the tests are skipped without it.
  * REFERENCE.csv in that directory has libCacheSim's results to four decimals, for a cold start and objects of size one.
  *
  * Policies marked EXACT must be within 0.00015 (one unit of the last decimal) of every row for capacities of 1 % and 10
@@ -47,15 +47,7 @@ struct row {
     double miss_ratio;
 };
 
-static char directory[4096];
-
-static bool find_directory(void)
-{
-    const char *given = getenv("LOOMCACHE_TRACES"), *source = getenv("LOOM_SOURCE_DIR");
-    if (given != NULL) snprintf(directory, sizeof directory, "%s", given);
-    else snprintf(directory, sizeof directory, "%s/../shared/traces", source != NULL ? source : ".");
-    return access(directory, R_OK) == 0;
-}
+static const char *directory;
 
 /* The next row that is about this policy and one of the two sizes. */
 static bool next_row(FILE *csv, const struct subject *s, struct row *ret)
@@ -125,7 +117,9 @@ ParameterizedTest(struct subject *s, eviction_traces, LONG_miss_ratios, .timeout
     struct row row;
     size_t at = 0, n_rows = 0, n_wrong = 0;
     double sum = 0, reference = 0;
-    if (!find_directory()) cr_skip_test("no traces in %s; set LOOMCACHE_TRACES", directory);
+    directory = getenv("LOOMCACHE_TRACES");
+    if (directory == NULL || *directory == '\0')
+        cr_skip_test("the cache traces are not in the repository: set LOOMCACHE_TRACES to their directory");
     snprintf(table, sizeof table, "%s/REFERENCE.csv", directory);
     FILE *csv = fopen(table, "r");
     cr_assert(csv != NULL, "%s is missing", table);
