@@ -77,14 +77,6 @@ bool call_i64(struct call *call, uint32_t arg, int64_t *ret)
            call_error(call, "value is not an integer or out of range");
 }
 
-bool call_timeout(struct call *call, uint32_t arg, int64_t *ret)
-{
-    if (!bytes_to_i64(call->argv[arg], ret))
-        return call_error(call, "timeout is not an integer or out of range");
-    if (*ret < 0) return call_error(call, "timeout is negative");
-    return *ret <= INT64_MAX - (int64_t)call->now_ms || call_error(call, "timeout is out of range");
-}
-
 bool call_may_run_again(const struct call *call)
 {
     return call->may_run_again || (call->command != NULL && !session_in_multi(call->session) &&

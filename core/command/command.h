@@ -257,13 +257,6 @@ static inline bool command_may_run_again(const struct command *command)
     return (command->flags & (COMMAND_WRITE | COMMAND_BLOCKS)) || command_only_reads(command);
 }
 
-/* call_is_exec() returns true if a proposed call is EXEC, which is the only command that is
- * proposed without being a read or a write itself. */
-static inline bool call_is_exec(const struct call *call)
-{
-    return !(call->command->flags & COMMAND_ROUTED);
-}
-
 /* A filter can ask to review the reply of a client's command (wal/clients/review.c). With
  * REVIEW_MAY_RETRY, the reply may be an error that begins with CALL_RETRY, which means that the
  * command has changed nothing and can run again. */
@@ -287,15 +280,6 @@ void command_set_run(const struct command *command, void (*run)(struct call *cal
 /* command_find() looks up a command by name, ignoring case, and returns NULL if it is unknown. It
  * takes a few nanoseconds and may be called on any thread. */
 const struct command *command_find(struct loom_slice name);
-/* command_find_in() is like command_find(), but returns NULL for a command that does not exist in
- * the given epochs. */
-static inline const struct command *command_find_in(struct loom_slice name,
-                                                    const struct epochs *epochs)
-{
-    const struct command *command = command_find(name);
-
-    return command != NULL && command_is_active(command, epochs) ? command : NULL;
-}
 /* command_child() returns the subcommand of `parent` with the given name, ignoring case, or
  * NULL. */
 const struct command *command_child(const struct command *parent, struct loom_slice name);
@@ -317,10 +301,6 @@ size_t command_stats_index(const struct command *command);
  * *ret, if the arguments do not match the key positions of the definition. */
 bool command_key_positions(const struct command *command, uint32_t argc,
                            const struct loom_slice *argv, struct key_positions *ret);
-/* command_keys() stores the argument indexes of up to `capacity` keys in ret[]. It returns the
- * total number of keys, or -1 if the arguments do not match the definition. */
-int command_keys(const struct command *command, uint32_t argc, const struct loom_slice *argv,
-                 uint32_t *ret, uint32_t capacity);
 
 /* command_takes() returns true if argc, which includes the command's name, matches the arity. */
 static inline bool command_takes(const struct command *command, uint32_t argc)
@@ -337,17 +317,6 @@ extern const struct command command_defs_blocking[];
 void cmd_help(struct call *call);
 
 /* ---- helpers for run functions ------------------------------------------------------------- */
-
-/* call_lock() and call_unlock() lock and unlock one partition for a command with COMMAND_OWN_LOCKS.
- * They do nothing inside EXEC, which already holds the locks. */
-static inline void call_lock(const struct call *call, struct partition *p)
-{
-    if (!call->locked) partition_lock(p, call->now_ms);
-}
-static inline void call_unlock(const struct call *call, struct partition *p)
-{
-    if (!call->locked) partition_unlock(p);
-}
 
 /* call_first() and call_end() return the half-open range of partitions that a command without keys
  * applies to. */
@@ -383,8 +352,5 @@ void call_wrong_args(struct call *call);
 /* call_i64() parses the argument `arg` as an integer. On failure, it writes an error reply and
  * returns false. */
 bool call_i64(struct call *call, uint32_t arg, int64_t *ret);
-/* call_timeout() is like call_i64() for a timeout in milliseconds. It rejects a negative value, and
- * a value that overflows when it is added to call->now_ms. */
-bool call_timeout(struct call *call, uint32_t arg, int64_t *ret);
 
 #endif

@@ -272,14 +272,3 @@ bool command_key_positions(const struct command *command, uint32_t argc,
     ret->n = ret->runs[0].n = (uint32_t)(last - first) / ret->step + 1;
     return true;
 }
-
-int command_keys(const struct command *command, uint32_t argc, const struct loom_slice *argv,
-                 uint32_t *ret, uint32_t capacity)
-{
-    struct key_positions positions;
-
-    if (!command_key_positions(command, argc, argv, &positions)) return -1;
-    for (uint32_t i = 0; i < positions.n && i < capacity; i++)
-        ret[i] = key_positions_at(&positions, i);
-    return (int)positions.n;
-}

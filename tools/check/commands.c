@@ -20,6 +20,7 @@
 #include "core/store/object.h"
 #include "core/store/store_private.h"
 #include "core/store/types.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/common/stub_host.h"
 #include "plugins/internal/keyspace/keyspace.h"
 #include "plugins/internal/keyspace/type_call.h"

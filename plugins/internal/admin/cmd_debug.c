@@ -14,6 +14,7 @@
 #include "core/server/server.h"
 #include "core/store/types.h"
 #include "plugins/common/glob.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/keyspace/keyspace.h"
 
 #define SLEEP_MAX_S 60

@@ -4,6 +4,7 @@
 #include "core/command/transaction.h"
 #include "core/server/conn_requests.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/scripting/api.h"
 
 #define WRITE_FLAGS (COMMAND_WRITE | COMMAND_PUBLISHES)

@@ -24,6 +24,7 @@
 #include "core/command/unit.h"
 #include "core/store/types.h"
 #include "plugins/common/glob.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/common/script_scope.h"
 #include "plugins/internal/keyspace/keyspace.h"
 

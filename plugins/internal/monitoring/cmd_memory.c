@@ -7,6 +7,7 @@
 #include "core/base/mem_limit.h"
 #include "core/base/text.h"
 #include "core/server/cmd_defs.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/keyspace/keyspace.h"
 #include "plugins/internal/monitoring/info.h"
 

@@ -11,6 +11,7 @@
 #include "core/server/conn_unauth.h"
 #include "core/server/listen.h"
 #include "core/server/login.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/scripting/scripting.h"
 
 /* ---- reading from idle connections ----------------------------------------------------------- */

@@ -9,6 +9,7 @@
 #include "core/base/pause_point.h"
 #include "core/command/script_host.h"
 #include "core/protocol/reply_reader.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/scripting/language.h"
 
 #define ANNOUNCE_EVERY_MS 100u

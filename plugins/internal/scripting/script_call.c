@@ -5,6 +5,7 @@
 #include "core/command/pending_reply.h"
 #include "core/command/stats.h"
 #include "core/store/pool.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/scripting/script.h"
 
 /* ---- may it run? ----------------------------------------------------------------------------- */

@@ -9,6 +9,7 @@
 #include "core/base/stall.h"
 #include "core/command/transaction.h"
 #include "core/store/observer.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/wal/state/apply.h"
 #include "plugins/internal/wal/state/sequencer.h"
 #include "plugins/internal/wal/write/batch.h"

@@ -8,6 +8,7 @@
 #include "plugins/internal/cluster/cache/cache_private.h"
 #include "plugins/internal/cluster/forwarding/scatter.h"
 #include "plugins/internal/cluster/forwarding/script_route.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/wal/state/request_execute.h"
 
 /* has_only_scripts() returns false for a transaction with a command such as SCRIPT LOAD, which

@@ -13,6 +13,7 @@
 #include "plugins/internal/cluster/forwarding/scatter.h"
 #include "plugins/internal/cluster/forwarding/script_route.h"
 #include "plugins/internal/cluster/forwarding/submit_call.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/wal/write/batch.h"
 
 /* Above these limits on the requests in flight, the queue reports congestion. */

@@ -7,6 +7,7 @@
 
 #include "core/base/log.h"
 #include "plugins/internal/cluster/options.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/common/script_scope.h"
 
 #define STEPS_PER_LOCK 256u

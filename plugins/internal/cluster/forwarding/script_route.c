@@ -8,6 +8,7 @@
 #include "plugins/internal/cluster/group/follower.h"
 #include "plugins/internal/cluster/group/member.h"
 #include "plugins/internal/cluster/group/read_report.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/wal/state/request_execute.h"
 #include "plugins/internal/wal/write/batch.h"
 

@@ -5,6 +5,7 @@
 
 #include "core/command/transaction.h"
 #include "plugins/internal/cluster/forwarding/upload.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/wal/write/batch.h"
 
 enum execute_action submit_call(struct submit_queue *queue, struct call *call,

@@ -17,6 +17,7 @@
 #include "plugins/internal/cluster/node/history.h"
 #include "plugins/internal/cluster/snapshot/install.h"
 #include "plugins/internal/cluster/snapshot/trailing.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/wal/state/request_execute.h"
 #include "plugins/internal/wal/write/batch.h"
 #include "plugins/internal/wal/write/group.h"

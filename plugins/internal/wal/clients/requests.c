@@ -7,6 +7,7 @@
 #include "core/server/conn_memory.h"
 #include "core/server/conn_priority.h"
 #include "core/store/waiter.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/wal/state/request.h"
 
 #define WINDOW_MIN 2u

@@ -2,6 +2,7 @@
  * wrap. request_execute.c executes the command. */
 #include <stdio.h>
 
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/wal/state/dedup.h"
 
 #define FIRST 2u /* Index of the argument that names the wrapped command. */

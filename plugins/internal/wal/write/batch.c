@@ -6,6 +6,7 @@
 #include "core/command/transaction.h"
 #include "core/server/conn_memory.h"
 #include "plugins/internal/acl/permissions.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/wal/records/transaction_log.h"
 
 /* A batch is flushed when it exceeds this size. This limits the work done in one hold of the

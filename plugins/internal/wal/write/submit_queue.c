@@ -5,6 +5,7 @@
 #include "core/base/mutex.h"
 #include "core/base/stall.h"
 #include "core/command/transaction.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/wal/snapshot/snapshotter.h"
 #include "plugins/internal/wal/state/wakeups.h"
 #include "plugins/internal/wal/write/batch.h"

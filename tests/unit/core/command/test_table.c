@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "plugins/internal/common/command_helpers.h"
 #include "tests/unit/core/command/fixture.h"
 
 static struct loom_slice text(const char *s) { return slice_of(s, strlen(s)); }

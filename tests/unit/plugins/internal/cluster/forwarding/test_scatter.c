@@ -10,6 +10,7 @@
 #include "core/base/random.h"
 #include "plugins/internal/cluster/forwarding/divide.h"
 #include "plugins/internal/cluster/group/member.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/wal/write/batch.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/internal/wal/wal_node_kit.h"

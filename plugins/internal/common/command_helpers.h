@@ -1,0 +1,60 @@
+/* These helpers for commands (core/command/command.h) are needed only by internal plugins.
+ *
+ * Thread: the one that runs the call. */
+#ifndef PLUGINS_INTERNAL_COMMON_COMMAND_HELPERS_H
+#define PLUGINS_INTERNAL_COMMON_COMMAND_HELPERS_H
+
+#include "core/command/command.h"
+
+/* command_find_in() is like command_find(), but returns NULL for a command that does not exist in
+ * the given epochs. */
+static inline const struct command *command_find_in(struct loom_slice name,
+                                                    const struct epochs *epochs)
+{
+    const struct command *command = command_find(name);
+
+    return command != NULL && command_is_active(command, epochs) ? command : NULL;
+}
+
+/* command_keys() stores the argument indexes of up to `capacity` keys in ret[]. It returns the
+ * total number of keys, or -1 if the arguments do not match the definition. */
+static inline int command_keys(const struct command *command, uint32_t argc,
+                               const struct loom_slice *argv, uint32_t *ret, uint32_t capacity)
+{
+    struct key_positions positions;
+
+    if (!command_key_positions(command, argc, argv, &positions)) return -1;
+    for (uint32_t i = 0; i < positions.n && i < capacity; i++)
+        ret[i] = key_positions_at(&positions, i);
+    return (int)positions.n;
+}
+
+/* call_is_exec() returns true if a proposed call is EXEC, which is the only command that is
+ * proposed without being a read or a write itself. */
+static inline bool call_is_exec(const struct call *call)
+{
+    return !(call->command->flags & COMMAND_ROUTED);
+}
+
+/* call_lock() and call_unlock() lock and unlock one partition for a command with COMMAND_OWN_LOCKS.
+ * They do nothing inside EXEC, which already holds the locks. */
+static inline void call_lock(const struct call *call, struct partition *p)
+{
+    if (!call->locked) partition_lock(p, call->now_ms);
+}
+static inline void call_unlock(const struct call *call, struct partition *p)
+{
+    if (!call->locked) partition_unlock(p);
+}
+
+/* call_timeout() is like call_i64() for a timeout in milliseconds. It rejects a negative value, and
+ * a value that overflows when it is added to call->now_ms. */
+static inline bool call_timeout(struct call *call, uint32_t arg, int64_t *ret)
+{
+    if (!bytes_to_i64(call->argv[arg], ret))
+        return call_error(call, "timeout is not an integer or out of range");
+    if (*ret < 0) return call_error(call, "timeout is negative");
+    return *ret <= INT64_MAX - (int64_t)call->now_ms || call_error(call, "timeout is out of range");
+}
+
+#endif
