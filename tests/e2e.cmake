@@ -31,6 +31,22 @@ foreach(source IN LISTS fixtures)
     add_dependencies(e2e fixture_${name})
 endforeach()
 
+# This is the strings plugin as a third-party plugin, with "x." before the name of each command.
+set(strings_table ${PROJECT_SOURCE_DIR}/plugins/command/strings/table.c)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${strings_table})
+file(READ ${strings_table} text)
+string(REPLACE "{.name = \"" "{.name = \"x." text "${text}")
+string(REPLACE strings_commands renamed_commands text "${text}")
+file(CONFIGURE OUTPUT renamed.c @ONLY CONTENT "${text}
+LOOM_PLUGIN(\"Tests\", \"1.0\", \"Apache-2.0\", LOOM_PROVIDES_COMMANDS(\"renamed\", \"A copy.\", &renamed_commands))
+")
+add_library(fixture_renamed MODULE ${CMAKE_CURRENT_BINARY_DIR}/renamed.c)
+set_target_properties(fixture_renamed PROPERTIES
+    PREFIX "" OUTPUT_NAME command_strings_renamed C_VISIBILITY_PRESET hidden
+    INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED} LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests/fixtures)
+target_link_libraries(fixture_renamed PRIVATE loom_command_strings loom_common loom_common_base)
+add_dependencies(e2e fixture_renamed)
+
 # The plugins of the baseline are built against its headers, and against a copy with larger structs that simulates a
 # later release.
 file(GLOB frozen_headers CONFIGURE_DEPENDS abi/v1.0/loomcache/*.h)

@@ -78,8 +78,8 @@ static void run_unwait(struct call *call)
 /* LOOM.UNWAIT may free a watch, which must not happen within a savepoint (effects_keep_watch()). */
 const struct command command_defs_blocking[] = {
     CMD_DEF(BLOCKING_UNWAIT, run_unwait, -3,
-            COMMAND_WRITE | COMMAND_FAST | COMMAND_NO_SCRIPT | COMMAND_NO_MULTI, "cluster", "1.0.0",
-            "wait-id key [key ...]",
+            COMMAND_WRITE | COMMAND_FAST | COMMAND_NO_SCRIPT | COMMAND_NO_MULTI | COMMAND_INTERNAL,
+            "cluster", "1.0.0", "wait-id key [key ...]",
             "Internal command that a node sends to remove its blocked client from the wait queues "
             "of the keys.",
             CMD_KEYS(2, -1, 1), .no_undo_argc = LOOM_ANY_ARGC),

@@ -67,8 +67,8 @@ enum command_flag {
     /* The command reports on the data of the node that runs it, as DEBUG DIGEST does. */
     COMMAND_INSPECTS = 1 << 16,
     COMMAND_NO_SCRIPT = 1 << 15, /* A script cannot call the command. */
-    /* The command does not read the values of its keys, so they are not prefetched from storage. */
-    COMMAND_BLIND = 1 << 18
+    /* Only nodes send the command, and its keys only select where it runs (LOOM.UNWAIT). */
+    COMMAND_INTERNAL = 1 << 18
 };
 #define COMMAND_TOO_NEW "TRYAGAIN this command needs all nodes of the cluster to be upgraded"
 /* A log entry may contain only commands with one of the COMMAND_LOGGED flags. Commands with one of
@@ -81,15 +81,15 @@ enum command_flag {
  * positions of the command. */
 enum command_shape {
     SHAPE_PLAIN,
-    SHAPE_KEY_PATTERNS,     /* A key is read; the options BY and GET name patterns, STORE a key. */
-    SHAPE_KEYS_OPTION,      /* Argument 3 is the key; if it is empty, the keys follow KEYS. */
+    SHAPE_KEY_PATTERNS,     /* A key is read, and options name patterns or a key to write. */
+    SHAPE_KEYS_OPTION,      /* Argument 3 is the key; if it is empty, an option has the keys. */
     SHAPE_CHANNEL,          /* Argument 1 is a channel. */
     SHAPE_CHANNELS,         /* All arguments are channels. */
     SHAPE_CHANNEL_PATTERNS, /* All arguments are patterns of channels. */
     SHAPE_CHOOSES_DB,       /* Argument 1 is the database that later commands use. */
     SHAPE_TWO_DBS,          /* Arguments 1 and 2 are databases. */
     SHAPE_TARGET_DB,        /* Argument 2 is a second database. */
-    SHAPE_DB_OPTION,        /* The option DB names a second database. */
+    SHAPE_DB_OPTION,        /* An option names a second database. */
     SHAPE_ALL_DBS,          /* The command affects every database. */
     SHAPE_WRAPPER           /* The arguments from 2 on are another command. */
 };
@@ -117,9 +117,17 @@ struct command {
      * 1. */
     const struct loom_key_spec *key_groups;
     struct loom_acl acl;          /* The ACL categories and key usage, as in loomcache/command.h. */
-    const char *authorized_as;    /* If not NULL, the permissions of this command apply instead. */
     uint32_t excluded_categories; /* These are removed from the derived ACL categories. */
     enum command_shape shape;
+    /* The use of its keys: bits of enum loom_command_flag, and of enum command_property in
+     * plugins/internal/common/command_properties.h, which also defines the values of `split`. */
+    uint32_t properties;
+    struct command_split {
+        uint8_t by, gather;
+    } split;
+    uint32_t first_option; /* This member and the next are as in struct loom_command. */
+    const struct loom_command_option *options;
+    void (*own_run)(struct call *call); /* The original of run(), after command_wrap_all(). */
     /* For a command that uses the plugin API (command_api.h): the definition that this struct was
      * translated from. It is NULL for other commands. */
     const struct loom_command *api_def;
@@ -273,10 +281,22 @@ enum call_review { REVIEW_MAY_RETRY = 1, REVIEW_MAY_DELAY = 2 };
  * Errors: LOOM_E_LIMIT if the table is full or a name is empty. LOOM_E_INVALID if a name is already
  * registered or a parent command is missing. */
 int command_register(const struct command *defs);
-/* command_set_run() replaces the function of a registered command, or of a subcommand that has an
- * api_def, during startup or with all partitions locked. A module can thus wrap commands at no cost
- * to the nodes that do not use it. */
-void command_set_run(const struct command *command, void (*run)(struct call *call));
+/* One plugin may set command_wrapper during startup, to wrap the commands of all others where they
+ * execute, with their partitions locked. A command that is not wrapped pays nothing for that. */
+struct transaction;
+extern struct command_wrapper {
+    /* select() sets *run to the wrapper of a command, which calls own_run(), or leaves it. */
+    void (*select)(const struct command *command, void (**run)(struct call *call));
+    /* If not NULL, transaction_run() calls this instead of transaction_run_unwrapped(). */
+    bool (*transaction)(struct call *exec, struct transaction *t);
+} command_wrapper;
+/* command_wrap_all() calls select() for each wrappable command. Call it during startup, or with all
+ * partitions locked. The subcommands of internal plugins are constant, and cannot be wrapped. */
+void command_wrap_all(void);
+static inline bool command_is_wrappable(const struct command *command)
+{
+    return command->api_def != NULL || strchr(command->name, '|') == NULL;
+}
 /* command_find() looks up a command by name, ignoring case, and returns NULL if it is unknown. It
  * takes a few nanoseconds and may be called on any thread. */
 const struct command *command_find(struct loom_slice name);
@@ -301,6 +321,17 @@ size_t command_stats_index(const struct command *command);
  * *ret, if the arguments do not match the key positions of the definition. */
 bool command_key_positions(const struct command *command, uint32_t argc,
                            const struct loom_slice *argv, struct key_positions *ret);
+
+/* A zeroed cursor is before the first option of a call. */
+struct option_cursor {
+    const struct loom_command_option *option;
+    uint32_t value, next; /* `value` is the index after the keyword, and may equal argc. */
+    bool has_unknown;     /* True if an earlier word was not in the table of options. */
+};
+/* command_next_option() moves to the next option in the arguments, or returns false at their end.
+ * It is the only code that looks for the options of another plugin's command. */
+bool command_next_option(const struct command *command, uint32_t argc,
+                         const struct loom_slice *argv, struct option_cursor *cursor);
 
 /* command_takes() returns true if argc, which includes the command's name, matches the arity. */
 static inline bool command_takes(const struct command *command, uint32_t argc)

@@ -61,14 +61,6 @@ static void run_type_command(struct call *call)
         quota_release_all(written_key(call)->partition->part_of[written_key(call)->key.db]);
 }
 
-static void run_command_with_step(struct call *call)
-{
-    const struct command *command = call->command;
-
-    if (((int)call->argc - command->first_key) % command->key_step != 0) call_wrong_args(call);
-    else run_type_command(call);
-}
-
 /* run_bundled_string_command() is compiled without a stack protector, which would slow down every
  * GET. This is safe because its frame contains no buffer. */
 __attribute__((no_stack_protector)) static void run_bundled_string_command(struct call *call)
@@ -89,6 +81,15 @@ static void run_string_command(struct call *call)
     api.evicts = true;
     command_api_enter(&api);
     command_api_call_end(&api);
+}
+
+static void run_command_with_step(struct call *call)
+{
+    const struct command *command = call->command;
+
+    if (((int)call->argc - command->first_key) % command->key_step != 0) call_wrong_args(call);
+    else if (command_is_of_type(command)) run_type_command(call);
+    else run_string_command(call);
 }
 
 /* ---- command definitions -------------------------------------------------------------------- */
@@ -127,13 +128,6 @@ static void make_script(struct command *def)
     def->last_key = -1;
 }
 
-/* make_strings() adjusts the definition of a command with LOOM_CMD_STRINGS. */
-static void make_strings(struct command *def)
-{
-    if (def->api_def->run == NULL) return;
-    def->run = def->set == EPOCH_OWN_SET ? run_bundled_string_command : run_string_command;
-}
-
 static struct command translate_def(const struct loom_command *from,
                                     const struct loom_command_ops *ops, const char *group,
                                     uint8_t set)
@@ -141,6 +135,9 @@ static struct command translate_def(const struct loom_command *from,
     struct command def = {.name = from->name,
                           .run = run_type_command,
                           .arity = (int16_t)from->arity,
+                          .properties = from->flags & COMMAND_API_FLAGS,
+                          .first_option = from->first_option,
+                          .options = from->options,
                           .no_undo_argc = from->no_undo_argc,
                           .group = group,
                           .since = from->since != NULL ? from->since : "1.0.0",
@@ -159,16 +156,14 @@ static struct command translate_def(const struct loom_command *from,
     if (from->growth > LOOM_GROWTH_BY_ARGS ||
         (from->growth == LOOM_GROWTH_BY_ARGS && command_api_builds_value(from)))
         def.flags |= COMMAND_EXPANDS;
-    if (from->flags & LOOM_CMD_NO_VALUE_READ) def.flags |= COMMAND_BLIND;
     if (from->flags & LOOM_CMD_BLOCKING) def.flags |= COMMAND_BLOCKS;
-    if (from->flags & (LOOM_CMD_UNIXTIME_S | LOOM_CMD_UNIXTIME_MS | LOOM_CMD_UNIXTIME_OPTION))
-        def.flags |= COMMAND_NORMALIZED;
+    if (command_api_has_time(from)) def.flags |= COMMAND_NORMALIZED;
     if (from->subcommands != NULL) def.flags |= COMMAND_SUBCOMMANDS;
-    if (from->run == NULL) def.run = from->subcommands != NULL ? call_wrong_args : cmd_help;
     describe_keys(from->keys, &def);
-    if (def.key_step > 1 && def.run == run_type_command) def.run = run_command_with_step;
-    if ((from->flags & LOOM_CMD_KEY_VALUE_PAIRS) && def.first_key != def.last_key) def.key_step = 2;
-    if (from->flags & LOOM_CMD_STRINGS) make_strings(&def);
+    if (from->run == NULL) def.run = from->subcommands != NULL ? call_wrong_args : cmd_help;
+    else if (def.key_step > 1 && def.key_groups == NULL) def.run = run_command_with_step;
+    else if (from->flags & LOOM_CMD_STRINGS)
+        def.run = set == EPOCH_OWN_SET ? run_bundled_string_command : run_string_command;
     if (from->flags & LOOM_CMD_SCRIPT) make_script(&def);
     return def;
 }

@@ -73,8 +73,8 @@ struct command_api_call {
 
 /* COMMAND_API_FLAGS is the mask of all known LOOM_CMD_* flags. The next three constants are the
  * sizes of the public structs in ABI 1.0. */
-#define COMMAND_API_FLAGS (2u * LOOM_CMD_SPLITS - 1)
-#define COMMAND_API_DEF_BYTES_1_0 128u
+#define COMMAND_API_FLAGS (2u * LOOM_CMD_LIKE_GET - 1)
+#define COMMAND_API_DEF_BYTES_1_0 144u
 #define COMMAND_API_TYPE_BYTES_1_0 176u
 #define COMMAND_API_LANGUAGE_BYTES_1_0 48u
 
@@ -93,6 +93,8 @@ static inline const struct epochs *command_api_epochs(const struct call *call)
 }
 /* command_api_builds_value() returns true if the command reads keys and overwrites all others. */
 bool command_api_builds_value(const struct loom_command *def);
+/* command_api_has_time() returns true if an argument or an option may be a Unix time. */
+bool command_api_has_time(const struct loom_command *def);
 /* command_api_plugin_self() returns the instance (`self`) of the third-party plugin that owns the
  * command set. */
 void *command_api_plugin_self(uint8_t set);

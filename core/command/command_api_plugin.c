@@ -13,9 +13,7 @@
 
 #define DEFS_MAX 256u
 /* All replicas must agree on these flags, so they are part of the plugin's digest. */
-#define SHAPE_FLAGS                                                                                \
-    (LOOM_CMD_BLOCKING | LOOM_CMD_SCRIPT | LOOM_CMD_KEY_VALUE_PAIRS | LOOM_CMD_STRINGS |           \
-     LOOM_CMD_SPLITS)
+#define SHAPE_FLAGS (LOOM_CMD_BLOCKING | LOOM_CMD_SCRIPT | LOOM_CMD_STRINGS | LOOM_CMD_SPLITS)
 
 static struct plugin_instance *instances[EPOCH_SETS_MAX];
 
@@ -47,6 +45,13 @@ bool command_api_builds_value(const struct loom_command *def)
     for (size_t i = 0; i < LOOM_KEY_SPECS_MAX && def->keys[i].access != 0; i++)
         accesses |= 1u << def->keys[i].access;
     return accesses == (1u << LOOM_KEY_READ | 1u << LOOM_KEY_OVERWRITE);
+}
+
+bool command_api_has_time(const struct loom_command *def)
+{
+    for (const struct loom_command_option *o = def->options; o != NULL && o->name != NULL; o++)
+        if (o->flags & (LOOM_ARG_UNIXTIME_S | LOOM_ARG_UNIXTIME_MS)) return true;
+    return def->flags & (LOOM_CMD_UNIXTIME_S | LOOM_CMD_UNIXTIME_MS);
 }
 
 static const char *growth_fault(const struct loom_command *def, bool writes)
@@ -85,46 +90,52 @@ static const char *keys_fault(const struct loom_command *def)
             (uint32_t)(g->last < 0 ? g->first - g->last - 1 : g->last) >= min_argc)
             return "a key position lies beyond the arguments that the arity requires";
     }
+    uint32_t kind = def->flags & (LOOM_CMD_DELETES | LOOM_CMD_EXPIRY_ONLY | LOOM_CMD_SETS_EXPIRY);
+
+    if (kind != 0 && (!writes || (kind & (kind - 1)) != 0))
+        return "LOOM_CMD_DELETES, LOOM_CMD_EXPIRY_ONLY and LOOM_CMD_SETS_EXPIRY exclude each "
+               "other, and require a key that the command writes";
+    if ((def->flags & LOOM_CMD_LIKE_GET) && (writes || def->arity != 2 || !def->keys[0].access))
+        return "LOOM_CMD_LIKE_GET requires a read whose only argument is its key";
     return growth_fault(def, writes);
 }
 
 static const char *flags_fault(const struct loom_command *def)
 {
     const struct loom_key_spec *g = def->keys;
-    bool is_open_range = g->access != 0 && g[1].access == 0 && g->last < 0 && !g->first_half &&
-                         g->keyword == NULL && g->numkeys_index == 0 &&
-                         !(def->flags & (LOOM_CMD_KEY_VALUE_PAIRS | LOOM_CMD_SCRIPT));
+    bool is_single = g->access != 0 && g[1].access == 0 && !g->first_half && g->keyword == NULL &&
+                     !(def->flags & LOOM_CMD_SCRIPT);
+    bool is_open_range = is_single && g->last < 0 && g->numkeys_index == 0;
 
-    if (g->step > 1 && (!is_open_range || g->last != -1 || (def->flags & LOOM_CMD_STRINGS)))
-        return ".step requires a single range of keys up to the last argument, and none of "
-               "LOOM_CMD_STRINGS, LOOM_CMD_KEY_VALUE_PAIRS and LOOM_CMD_SCRIPT";
+    if (g->step > 1 && (!is_single || (g->numkeys_index == 0 && g->last != -1)))
+        return ".step requires a single group of keys that is counted or extends to the last "
+               "argument, and cannot be combined with LOOM_CMD_SCRIPT";
     if ((def->flags & LOOM_CMD_SPLITS) && (!is_open_range || (def->flags & LOOM_CMD_BLOCKING) ||
                                            (g->step > 1 && g->access == LOOM_KEY_READ)))
         return "LOOM_CMD_SPLITS requires a single range of keys with a negative .last, no .step "
-               "in a read, and none of LOOM_CMD_KEY_VALUE_PAIRS, LOOM_CMD_BLOCKING and "
-               "LOOM_CMD_SCRIPT";
+               "in a read, and neither LOOM_CMD_BLOCKING nor LOOM_CMD_SCRIPT";
+    if ((def->flags & LOOM_CMD_POPS_IN_ORDER) &&
+        (!(def->flags & LOOM_CMD_BLOCKING) || !is_open_range || g->first != 1 || g->last != -2))
+        return "LOOM_CMD_POPS_IN_ORDER requires LOOM_CMD_BLOCKING, and keys from 1 to -2";
     if ((def->flags & LOOM_CMD_STRINGS) && (def->flags & (LOOM_CMD_BLOCKING | LOOM_CMD_SCRIPT)))
         return "LOOM_CMD_STRINGS cannot be combined with LOOM_CMD_BLOCKING or LOOM_CMD_SCRIPT";
-    if ((def->flags & LOOM_CMD_KEY_VALUE_PAIRS) &&
-        (g->access == 0 || g[1].access != 0 || g->first_half || g->keyword != NULL ||
-         g->numkeys_index > 1 || g->first != g->numkeys_index + 1 ||
-         (def->flags & LOOM_CMD_SCRIPT)))
-        return "LOOM_CMD_KEY_VALUE_PAIRS requires a single range of keys that starts at "
-               "argument 1 or is counted by it, and cannot be combined with LOOM_CMD_SCRIPT";
+    if ((def->flags & (LOOM_CMD_UNIXTIME_S | LOOM_CMD_UNIXTIME_MS)) &&
+        (g->first != 1 || g->keyword != NULL || (def->arity > -3 && def->arity < 3)))
+        return "LOOM_CMD_UNIXTIME_S and LOOM_CMD_UNIXTIME_MS require a key as argument 1 and a "
+               "further argument after it";
     return keys_fault(def);
 }
 
-/* has_time_argument() returns true if the keys and the arity allow the Unix time that a
- * LOOM_CMD_UNIXTIME_* flag declares. With LOOM_CMD_UNIXTIME_OPTION, the time is optional, and it
- * may follow any number of key-value pairs. */
-static bool has_time_argument(const struct loom_command *def)
+static const char *options_fault(const struct loom_command *def)
 {
-    bool is_fixed = def->flags & (LOOM_CMD_UNIXTIME_S | LOOM_CMD_UNIXTIME_MS);
-    int32_t min_argc = is_fixed ? 3 : 2;
-
-    if (!is_fixed && (def->flags & LOOM_CMD_KEY_VALUE_PAIRS)) return true;
-    return def->keys[0].first == 1 && def->keys[0].access != 0 && def->keys[0].keyword == NULL &&
-           (def->arity <= -min_argc || def->arity >= 3);
+    for (const struct loom_command_option *o = def->options; o != NULL && o->name != NULL; o++) {
+        if (def->keys[0].access == 0) return ".options requires a command with a key";
+        if (!command_api_name_is_valid(o->name, NAME_LETTERS))
+            return "the name of an option must have 1 to 31 characters from a-z, 0-9 and ._-";
+        if (o->flags >= 2u * LOOM_ARG_UNIXTIME_MS)
+            return "an option has a flag that this version of LoomCache does not support";
+    }
+    return flags_fault(def);
 }
 
 static const char *acl_fault(const struct loom_command *def, struct loom_acl acl)
@@ -135,7 +146,7 @@ static const char *acl_fault(const struct loom_command *def, struct loom_acl acl
         return "LOOM_CATEGORY_FAST and LOOM_CATEGORY_SLOW cannot both be set";
     if (acl.first_key > LOOM_PERM_METADATA || acl.other_keys > LOOM_PERM_METADATA)
         return ".acl contains an unknown key usage: use a value of enum loom_permission";
-    if (def->keys[0].access == 0 && (acl.first_key || acl.other_keys || acl.read_write_options))
+    if (def->keys[0].access == 0 && (acl.first_key || acl.other_keys))
         return ".acl declares a key usage, but the command has no keys";
     return NULL;
 }
@@ -172,10 +183,8 @@ static const char *command_api_def_fault(const struct loom_command_ops *ops,
         return ".flags contains a flag that this version of LoomCache does not support";
     if (def->flags / LOOM_CMD_SINCE(1) > (ops->epoch != 0 ? ops->epoch : 1))
         return "the epoch in LOOM_CMD_SINCE() is newer than the plugin's .epoch";
-    if ((def->flags & (LOOM_CMD_UNIXTIME_S | LOOM_CMD_UNIXTIME_MS | LOOM_CMD_UNIXTIME_OPTION)) &&
-        (parent != NULL || !has_time_argument(def)))
-        return "LOOM_CMD_UNIXTIME_S, LOOM_CMD_UNIXTIME_MS and LOOM_CMD_UNIXTIME_OPTION require a "
-               "top-level command with a key as argument 1 and a further argument after it";
+    if (parent != NULL && command_api_has_time(def))
+        return "a subcommand cannot declare a Unix time";
     if ((def->flags & LOOM_CMD_SCRIPT) &&
         (parent != NULL || def->subcommands != NULL || (def->flags & LOOM_CMD_BLOCKING) ||
          !def->keys[0].access))
@@ -183,18 +192,20 @@ static const char *command_api_def_fault(const struct loom_command_ops *ops,
                "LOOM_CMD_BLOCKING";
     const char *fault = acl_fault(def, def->acl);
 
-    return fault != NULL ? fault : flags_fault(def);
+    return fault != NULL ? fault : options_fault(def);
 }
 
 /* ---- tables ---------------------------------------------------------------------------------- */
 
-static uint32_t digest_acl(uint32_t crc, struct loom_acl acl)
+static uint32_t digest_acl(uint32_t crc, const struct loom_command *def)
 {
-    const uint32_t values[] = {acl.categories, acl.first_key, acl.other_keys};
-    const char *options = acl.read_write_options;
+    const uint32_t values[] = {def->acl.categories, def->acl.first_key, def->acl.other_keys};
+    const char *names = def->acl.redis_commands;
 
     crc = crc32c(crc, values, sizeof values);
-    return options != NULL ? crc32c(crc, options, strlen(options) + 1) : crc;
+    for (const struct loom_command_option *o = def->options; o != NULL && o->name != NULL; o++)
+        if (o->flags & LOOM_ARG_NEEDS_READ_WRITE) crc = crc32c(crc, o->name, strlen(o->name) + 1);
+    return names != NULL ? crc32c(crc, names, strlen(names)) : crc;
 }
 
 /* digest_def() adds a command definition to the digest of every epoch in which the command
@@ -218,7 +229,7 @@ static void digest_def(const struct loom_command *def, const struct loom_command
             *crc = crc32c(*crc, position, sizeof position);
             if (g->keyword != NULL) *crc = crc32c(*crc, g->keyword, strlen(g->keyword));
         }
-        *crc = digest_acl(*crc, def->acl);
+        *crc = digest_acl(*crc, def);
     }
 }
 

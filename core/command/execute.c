@@ -631,8 +631,8 @@ static inline bool lacks_time_option(const struct call *call)
 {
     const struct command *def = call->command;
 
-    return call->argc <= 3 && def->api_def != NULL && def->normalize == NULL &&
-           !(def->api_def->flags & (LOOM_CMD_UNIXTIME_S | LOOM_CMD_UNIXTIME_MS));
+    return call->argc <= 3 && def->normalize == NULL &&
+           !(def->properties & (LOOM_CMD_UNIXTIME_S | LOOM_CMD_UNIXTIME_MS));
 }
 
 __attribute__((always_inline)) static inline void

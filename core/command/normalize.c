@@ -56,64 +56,34 @@ int normalize_time(struct call *call, struct normalized *n, uint32_t arg, int64_
                              NULL);
 }
 
-/* normalize_options() converts the time after EXAT or PXAT in the options of SET and similar
- * commands. If a time is given twice, the last one applies. */
-static int normalize_options(struct call *call, struct normalized *n, uint32_t first)
+/* normalize_declared() converts the Unix time that `def` declares. The argument `name` holds the
+ * name of that command. If options give several times, the last one applies. */
+static int normalize_declared(struct call *call, struct normalized *n, const struct command *def,
+                              uint32_t name)
 {
-    uint32_t arg = 0;
+    const uint32_t argc = call->argc - name;
+    uint32_t arg = def->properties & (LOOM_CMD_UNIXTIME_S | LOOM_CMD_UNIXTIME_MS) ? 2 : argc;
+    bool is_seconds = def->properties & LOOM_CMD_UNIXTIME_S;
 
-    for (uint32_t i = first; i + 1 < call->argc; i++) {
-        if (slice_is(call->argv[i], "exat") || slice_is(call->argv[i], "pxat")) arg = ++i;
-        else if (normalize_is_comparison(call->argv[i])) i++;
-        else if (slice_is(call->argv[i], "fields")) break;
+    for (struct option_cursor at = {0}; command_next_option(def, argc, call->argv + name, &at);) {
+        if (!(at.option->flags & (LOOM_ARG_UNIXTIME_S | LOOM_ARG_UNIXTIME_MS))) continue;
+        arg = at.value;
+        is_seconds = at.option->flags & LOOM_ARG_UNIXTIME_S;
     }
-    if (arg == 0) return 0;
-    return normalize_time(call, n, arg, slice_is(call->argv[arg - 1], "exat") ? 1000 : 1);
-}
-
-/* normalize_pairs() converts the time option of a command with key-value pairs. The options follow
- * the last value. `name` is the index of the argument that holds the command's name. */
-static int normalize_pairs(struct call *call, struct normalized *n, const struct command *def,
-                           uint32_t name)
-{
-    struct key_positions keys;
-
-    command_key_positions(def, call->argc - name, call->argv + name, &keys);
-    if (keys.n == 0) return 0;
-    return normalize_options(call, n, name + key_positions_at(&keys, keys.n - 1) + 2);
-}
-
-/* normalize_api_command() converts the time argument of a command that uses the plugin API. The
- * LOOM_CMD_UNIXTIME_* flags specify its position. */
-static int normalize_api_command(struct call *call, struct normalized *n, const struct command *def,
-                                 uint32_t key)
-{
-    uint32_t flags = def->api_def->flags;
-
-    if (flags & LOOM_CMD_UNIXTIME_S) return normalize_time(call, n, key + 1, 1000);
-    if (flags & LOOM_CMD_UNIXTIME_MS) return normalize_time(call, n, key + 1, 1);
-    /* A plain SET has no options. */
-    if (!(flags & LOOM_CMD_UNIXTIME_OPTION) || call->argc == key + 2) return 0;
-    if (flags & LOOM_CMD_KEY_VALUE_PAIRS) return normalize_pairs(call, n, def, key - 1);
-    return normalize_options(call, n, key + 1);
+    return arg < argc ? normalize_time(call, n, name + arg, is_seconds ? 1000 : 1) : 0;
 }
 
 int normalize_begin(struct call *call, struct normalized *n)
 {
-    /* The command's name is the argument before the key, even if another command wraps this
-     * command. */
-    uint32_t key = (uint32_t)call->command->first_key;
+    const uint32_t name = call->command->shape == SHAPE_WRAPPER ? 2 : 0;
+    const struct command *def = name != 0 ? command_find(call->argv[name]) : call->command;
 
     n->argv = NULL;
     n->payload = NULL;
-    if (call->command->normalize != NULL) return call->command->normalize(call, n);
-    if (call->argc < key + 2) return 0;
-    const struct command *def = key == 1 ? call->command : command_find(call->argv[key - 1]);
-
     if (def == NULL) return 0;
-    if (def->api_def != NULL) return normalize_api_command(call, n, def, key);
-    if (def->normalize == NULL || def->first_key != 1 || def->key_groups != NULL) return 0;
-    return def->normalize(call, n);
+    if (def->normalize == NULL) return normalize_declared(call, n, def, name);
+    return name == 0 || (def->first_key == 1 && def->key_groups == NULL) ? def->normalize(call, n)
+                                                                         : 0;
 }
 
 void normalize_end(struct call *call, struct normalized *n)

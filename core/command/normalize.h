@@ -40,12 +40,5 @@ int normalize_replace(struct call *call, struct normalized *n, uint32_t arg, str
 /* normalize_time() converts one argument, a Unix time in units of unit_ms milliseconds, to the
  * steady clock. Call it at most once per command. It returns 0 or LOOM_E_NOMEM. */
 int normalize_time(struct call *call, struct normalized *n, uint32_t arg, int64_t unit_ms);
-/* normalize_is_comparison() returns true for an option of SET whose next argument is compared with
- * the stored value. */
-static inline bool normalize_is_comparison(struct loom_slice option)
-{
-    return slice_is(option, "ifeq") || slice_is(option, "ifne") || slice_is(option, "ifdeq") ||
-           slice_is(option, "ifdne");
-}
 
 #endif

@@ -10,6 +10,7 @@
  * therefore compares only integers, and never loops over a string. */
 #include "core/command/command.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "core/base/error.h"
@@ -38,6 +39,7 @@ static size_t n_defs;
 static struct slot slots[SLOTS];
 static const struct command *subcommands[COMMANDS_MAX];
 static size_t n_subcommands;
+struct command_wrapper command_wrapper;
 
 /* lower8() converts A-Z to a-z in all eight bytes of a word in parallel. Other bytes, including
  * bytes above 127, are unchanged. */
@@ -185,9 +187,18 @@ const struct command *command_resolve(uint32_t argc, const struct loom_slice *ar
     return command != NULL && command_takes(command, argc) ? command : NULL;
 }
 
-void command_set_run(const struct command *command, void (*run)(struct call *call))
+void command_wrap_all(void)
 {
-    ((struct command *)(uintptr_t)command)->run = run;
+    for (size_t i = 0; i < command_stats_count(); i++) {
+        struct command *command = (struct command *)(uintptr_t)command_stats_at(i);
+
+        if (!command_is_wrappable(command)) continue;
+        if (command->own_run == NULL) command->own_run = command->run;
+        void (*run)(struct call *call) = command->own_run;
+
+        command_wrapper.select(command, &run);
+        if (run != command->run) command->run = run; /* Commands without keys take no lock. */
+    }
 }
 
 size_t command_count(void) { return n_defs; }
@@ -271,4 +282,40 @@ bool command_key_positions(const struct command *command, uint32_t argc,
     ret->runs[0].first = (uint32_t)first;
     ret->n = ret->runs[0].n = (uint32_t)(last - first) / ret->step + 1;
     return true;
+}
+
+static uint32_t find_first_option(const struct command *command, uint32_t argc,
+                                  const struct loom_slice *argv)
+{
+    uint32_t first = command->first_option ? command->first_option : (uint32_t)abs(command->arity);
+    struct key_positions keys;
+
+    if (command->key_groups == NULL) return first;
+    command_key_positions(command, argc, argv, &keys);
+    for (size_t i = 0; i < LOOM_KEY_SPECS_MAX; i++) {
+        uint32_t end = keys.runs[i].first + keys.runs[i].n * keys.step;
+
+        if (command->key_groups[i].numkeys_index != 0 && end > first) first = end;
+    }
+    return first;
+}
+
+bool command_next_option(const struct command *command, uint32_t argc,
+                         const struct loom_slice *argv, struct option_cursor *cursor)
+{
+    if (command->options == NULL) return false;
+    if (cursor->next == 0) cursor->next = find_first_option(command, argc, argv);
+    for (; cursor->next < argc; cursor->has_unknown = true) {
+        const struct loom_command_option *option = command->options;
+        const struct loom_slice word = argv[cursor->next++];
+
+        while (option->name != NULL && !slice_is(word, option->name)) option++;
+        if (option->name == NULL) continue;
+        cursor->option = option;
+        cursor->value = cursor->next;
+        /* The value of an unknown option could otherwise hide an option from the ACL rules. */
+        if (!cursor->has_unknown) cursor->next += option->n_values < argc ? option->n_values : argc;
+        return true;
+    }
+    return false;
 }

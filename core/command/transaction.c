@@ -242,7 +242,7 @@ static void run_queued(struct call *exec, struct transaction *t, struct queued *
     execute_locked(call.executor, &call);
 }
 
-static bool run_commands(struct call *exec, struct transaction *t)
+bool transaction_run_unwrapped(struct call *exec, struct transaction *t)
 {
     const size_t reply_start = exec->reply->bytes;
     const uint8_t db = exec->session->db;
@@ -263,8 +263,6 @@ static bool run_commands(struct call *exec, struct transaction *t)
     exec->session->db = db;
     return false;
 }
-
-bool (*transaction_run)(struct call *exec, struct transaction *t) = run_commands;
 
 /* run_deferred() runs the deferred commands, and inserts their replies. The reply of EXEC begins at
  * the position `start`, where reply_waiting() was `offset`. */

@@ -449,6 +449,10 @@ static void bitmap_field_ro(struct loom_call *call) { bitfield(call, true); }
 #define READ {LOOM_KEY(LOOM_KEY_READ, 1)}
 #define UPDATE {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
 
+static const struct loom_command_option bitfield_options[] = {
+    {"get", 2, 0}, {"set", 3, LOOM_ARG_NEEDS_READ_WRITE}, {"incrby", 3, LOOM_ARG_NEEDS_READ_WRITE},
+    {"overflow", 1, 0}, {0}};
+
 static const struct loom_command definitions[] = {
     {.name = "bitcount", .run = run_bitcount, .arity = -2, .flags = LOOM_CMD_STRINGS, .keys = READ,
      .since = "2.6.0", .syntax = "key [start [end [BYTE | BIT]]]",
@@ -460,7 +464,7 @@ static const struct loom_command definitions[] = {
                "SAT | FAIL>] <SET encoding offset value | INCRBY encoding offset increment> ...]]",
      .summary = "Reads, sets and increments integer fields of 1 to 64 bits at any bit offset of a "
                 "string.",
-     LOOM_PERMS(LOOM_PERM_READ), .acl.read_write_options = "set incrby"},
+     LOOM_PERMS(LOOM_PERM_READ), .options = bitfield_options},
     {.name = "bitfield_ro", .run = bitmap_field_ro, .arity = -2,
      .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST, .keys = READ, .since = "6.0.0",
      .syntax = "key [GET encoding offset [GET encoding offset ...]]",

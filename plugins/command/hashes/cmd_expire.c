@@ -30,14 +30,29 @@ struct request {
     uint64_t expires_ms;
 };
 
+/* Element i has the bit 1 << i of enum option. */
+static const struct loom_command_option field_options[] = {
+    {"nx", 0, 0},
+    {"xx", 0, 0},
+    {"gt", 0, 0},
+    {"lt", 0, 0},
+    {"fnx", 0, 0},
+    {"fxx", 0, 0},
+    {"ex", 1, 0},
+    {"px", 1, 0},
+    {"exat", 1, LOOM_ARG_UNIXTIME_S},
+    {"pxat", 1, LOOM_ARG_UNIXTIME_MS},
+    {"keepttl", 0, 0},
+    {"persist", 0, 0},
+    {"fields", LOOM_ANY_ARGC, 0},
+    {0},
+};
+
 /* option_of() returns the enum option bit for a keyword, or 0 if the keyword is unknown. */
 static unsigned option_of(struct loom_slice word)
 {
-    static const char *const words[] = {"nx", "xx", "gt",   "lt",   "fnx",     "fxx",
-                                        "ex", "px", "exat", "pxat", "keepttl", "persist"};
-
-    for (unsigned i = 0; i < sizeof words / sizeof *words; i++)
-        if (loom_slice_is(word, words[i])) return 1u << i;
+    for (unsigned i = 0; 1u << i <= PERSIST; i++)
+        if (loom_slice_is(word, field_options[i].name)) return 1u << i;
     return 0;
 }
 
@@ -338,13 +353,12 @@ const struct loom_command hashes_expire_defs[] = {
      .keys = READS, .since = "7.4.0", .syntax = "key " FIELDS,
      .summary = "Returns the Unix time in milliseconds at which each given field of a hash "
                 "expires."},
-    {.name = "hgetex", .run = run_hgetex, .arity = -5,
-     .flags = LOOM_CMD_FAST | LOOM_CMD_UNIXTIME_OPTION, .keys = UPDATES, .since = "8.0.0",
+    {.name = "hgetex", .run = run_hgetex, .arity = -5, .flags = LOOM_CMD_FAST, .keys = UPDATES,
+     .options = field_options, .first_option = 2, .since = "8.0.0",
      .syntax = "key [" TIMES " | PERSIST] " FIELDS,
      .summary = "Returns the values of hash fields, and can set or remove their expiry time."},
-    {.name = "hsetex", .run = run_hsetex, .arity = -6,
-     .flags = LOOM_CMD_FAST | LOOM_CMD_UNIXTIME_OPTION, .growth = LOOM_GROWTH_BY_ARGS,
-     .keys = UPDATES, .since = "8.0.0",
+    {.name = "hsetex", .run = run_hsetex, .arity = -6, .flags = LOOM_CMD_FAST, .keys = UPDATES,
+     .growth = LOOM_GROWTH_BY_ARGS, .options = field_options, .first_option = 2, .since = "8.0.0",
      .syntax = "key [NX | XX] [FNX | FXX] [" TIMES " | KEEPTTL] FIELDS numfields field value "
                "[field value ...]",
      .summary = "Writes fields of a hash together with their expiry time.",

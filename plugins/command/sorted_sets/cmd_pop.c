@@ -100,12 +100,14 @@ const struct loom_command sorted_set_pop_commands[] = {
      .summary = "Removes and returns the members of a sorted set that have the highest scores.",
      .no_undo_argc = 2},
     {.name = "bzpopmin", .run = run_bzpopmin, .arity = -3,
-     .flags = LOOM_CMD_FAST | LOOM_CMD_BLOCKING, .keys = {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)},
+     .keys = {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)},
+     .flags = LOOM_CMD_FAST | LOOM_CMD_BLOCKING | LOOM_CMD_POPS_IN_ORDER,
      .since = "5.0.0", .syntax = "key [key ...] timeout",
      .summary = "Pops the member with the lowest score, blocking while all given sorted sets are "
                 "empty.", .no_undo_argc = LOOM_ANY_ARGC},
     {.name = "bzpopmax", .run = run_bzpopmax, .arity = -3,
-     .flags = LOOM_CMD_FAST | LOOM_CMD_BLOCKING, .keys = {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)},
+     .keys = {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)},
+     .flags = LOOM_CMD_FAST | LOOM_CMD_BLOCKING | LOOM_CMD_POPS_IN_ORDER,
      .since = "5.0.0", .syntax = "key [key ...] timeout",
      .summary = "Pops the member with the highest score, blocking while all given sorted sets are "
                 "empty.", .no_undo_argc = LOOM_ANY_ARGC},

@@ -35,14 +35,12 @@ static bool are_all(struct loom_call *call, bool present)
 
 void string_mset(struct loom_call *call)
 {
-    if (call->argc % 2 == 0) loom_reply_arity_error(call);
-    else if (put_pairs(call, 2, 0)) loom_reply_ok(call);
+    if (put_pairs(call, 2, 0)) loom_reply_ok(call);
 }
 
 void string_msetnx(struct loom_call *call)
 {
-    if (call->argc % 2 == 0) loom_reply_arity_error(call);
-    else if (!are_all(call, false)) loom_reply_int(call, 0);
+    if (!are_all(call, false)) loom_reply_int(call, 0);
     else if (put_pairs(call, 2, 0)) loom_reply_int(call, 1);
 }
 

@@ -3,52 +3,57 @@
 
 #include "plugins/command/common/argument.h"
 
-static const struct option {
-    const char *word;
-    uint16_t bit;
-    uint16_t excludes;
-    bool takes_value;
-} options[] = {
-    {"ex", SET_OPTION_EX, SET_OPTION_EXPIRY & ~SET_OPTION_EX, true},
-    {"px", SET_OPTION_PX, SET_OPTION_EXPIRY & ~SET_OPTION_PX, true},
-    {"nx", SET_OPTION_NX, SET_OPTION_IF & ~SET_OPTION_NX, false},
-    {"xx", SET_OPTION_XX, SET_OPTION_IF & ~SET_OPTION_XX, false},
-    {"get", SET_OPTION_GET, 0, false},
-    {"keepttl", SET_OPTION_KEEPTTL, SET_OPTION_EXPIRY & ~SET_OPTION_KEEPTTL, false},
-    {"persist", SET_OPTION_PERSIST, SET_OPTION_EXPIRY & ~SET_OPTION_PERSIST, false},
-    {"exat", SET_OPTION_EXAT, SET_OPTION_EXPIRY & ~SET_OPTION_EXAT, true},
-    {"pxat", SET_OPTION_PXAT, SET_OPTION_EXPIRY & ~SET_OPTION_PXAT, true},
-    {"ifeq", SET_OPTION_IFEQ, SET_OPTION_IF, true},
-    {"ifne", SET_OPTION_IFNE, SET_OPTION_IF & ~SET_OPTION_IFNE, true},
-    {"ifdeq", SET_OPTION_IFDEQ, SET_OPTION_IF & ~SET_OPTION_IFDEQ, true},
-    {"ifdne", SET_OPTION_IFDNE, SET_OPTION_IF & ~SET_OPTION_IFDNE, true},
+/* Element i has the bit 1 << i of SET_OPTION_*. The most common options come first. */
+const struct loom_command_option set_options[] = {
+    {"ex", 1, LOOM_ARG_SETS_EXPIRY},
+    {"px", 1, LOOM_ARG_SETS_EXPIRY},
+    {"nx", 0, LOOM_ARG_TESTS_KEY},
+    {"xx", 0, LOOM_ARG_TESTS_KEY},
+    {"get", 0, LOOM_ARG_READS_VALUE | LOOM_ARG_NEEDS_READ_WRITE},
+    {"keepttl", 0, 0},
+    {"persist", 0, 0},
+    {"exat", 1, LOOM_ARG_SETS_EXPIRY | LOOM_ARG_UNIXTIME_S},
+    {"pxat", 1, LOOM_ARG_SETS_EXPIRY | LOOM_ARG_UNIXTIME_MS},
+    {"ifeq", 1, LOOM_ARG_READS_VALUE},
+    {"ifne", 1, LOOM_ARG_READS_VALUE},
+    {"ifdeq", 1, LOOM_ARG_READS_VALUE},
+    {"ifdne", 1, LOOM_ARG_READS_VALUE},
+    {0},
 };
 
-static const struct option *option_of(struct loom_slice word)
+/* position_of() returns the position of the zeroed element for an unknown word. */
+static uint32_t position_of(struct loom_slice word)
 {
-    for (size_t i = 0; i < sizeof options / sizeof options[0]; i++)
-        if (loom_slice_is(word, options[i].word)) return &options[i];
-    return NULL;
+    uint32_t i = 0;
+
+    while (set_options[i].name != NULL && !loom_slice_is(word, set_options[i].name)) i++;
+    return i;
 }
 
 uint32_t set_options_comparison(struct loom_slice word)
 {
-    const struct option *option = option_of(word);
+    return 1u << position_of(word) & SET_OPTION_COMPARE;
+}
 
-    return option != NULL ? option->bit & SET_OPTION_COMPARE : 0;
+/* excluded_by() returns the options that must not precede one. Only IFEQ cannot be repeated. */
+static uint32_t excluded_by(uint32_t bit)
+{
+    if (bit & SET_OPTION_EXPIRY) return SET_OPTION_EXPIRY & ~bit;
+    return bit & SET_OPTION_IF ? (SET_OPTION_IF & ~bit) | (bit & SET_OPTION_IFEQ) : 0;
 }
 
 int set_options_parse_one(struct loom_call *call, uint32_t *i, uint32_t allowed,
                           struct set_options *to)
 {
-    const struct option *option = option_of(call->argv[*i]);
+    const uint32_t position = position_of(call->argv[*i]), bit = 1u << position;
+    const bool takes_value = set_options[position].n_values != 0;
 
-    if (option == NULL || !(option->bit & allowed) || (option->excludes & to->options) ||
-        (option->takes_value && *i + 1 == call->argc))
+    if (!(bit & allowed) || (excluded_by(bit) & to->options) ||
+        (takes_value && *i + 1 == call->argc))
         return loom_reply_syntax_error(call);
-    to->options |= option->bit;
-    if (!option->takes_value) return 0;
-    if (option->bit & SET_OPTION_COMPARE) to->expected_arg = ++*i;
+    to->options |= bit;
+    if (!takes_value) return 0;
+    if (bit & SET_OPTION_COMPARE) to->expected_arg = ++*i;
     else to->time_arg = ++*i;
     return 0;
 }

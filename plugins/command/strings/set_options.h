@@ -5,24 +5,27 @@
 
 #include <loomcache/command.h>
 
+/* All these commands declare this table, and each of them accepts a part of it. */
+extern const struct loom_command_option set_options[];
+
 enum {
     SET_OPTION_EX = 1 << 0,
     SET_OPTION_PX = 1 << 1,
-    SET_OPTION_EXAT = 1 << 2,
-    SET_OPTION_PXAT = 1 << 3,
+    SET_OPTION_NX = 1 << 2,
+    SET_OPTION_XX = 1 << 3,
+    SET_OPTION_GET = 1 << 4,
+    SET_OPTION_KEEPTTL = 1 << 5,
+    SET_OPTION_PERSIST = 1 << 6,
+    SET_OPTION_EXAT = 1 << 7,
+    SET_OPTION_PXAT = 1 << 8,
+    SET_OPTION_IFEQ = 1 << 9,
+    SET_OPTION_IFNE = 1 << 10,
+    SET_OPTION_IFDEQ = 1 << 11,
+    SET_OPTION_IFDNE = 1 << 12,
     SET_OPTION_TIME = SET_OPTION_EX | SET_OPTION_PX | SET_OPTION_EXAT | SET_OPTION_PXAT,
-    SET_OPTION_KEEPTTL = 1 << 4,
-    SET_OPTION_PERSIST = 1 << 5,
     SET_OPTION_EXPIRY = SET_OPTION_TIME | SET_OPTION_KEEPTTL | SET_OPTION_PERSIST,
-    SET_OPTION_NX = 1 << 6,
-    SET_OPTION_XX = 1 << 7,
-    SET_OPTION_IFEQ = 1 << 8,
-    SET_OPTION_IFNE = 1 << 9,
-    SET_OPTION_IFDEQ = 1 << 10,
-    SET_OPTION_IFDNE = 1 << 11,
     SET_OPTION_COMPARE = SET_OPTION_IFEQ | SET_OPTION_IFNE | SET_OPTION_IFDEQ | SET_OPTION_IFDNE,
-    SET_OPTION_IF = SET_OPTION_NX | SET_OPTION_XX | SET_OPTION_COMPARE,
-    SET_OPTION_GET = 1 << 12
+    SET_OPTION_IF = SET_OPTION_NX | SET_OPTION_XX | SET_OPTION_COMPARE
 };
 
 struct set_options {

@@ -1,51 +1,51 @@
 /* This file holds the definitions of the string commands. */
+#include "plugins/command/strings/set_options.h"
 #include "plugins/command/strings/strings.h"
 
 /* clang-format off */
 #define READ {LOOM_KEY(LOOM_KEY_READ, 1)}
 #define UPDATE {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
 #define OVERWRITE {LOOM_KEY(LOOM_KEY_OVERWRITE, 1)}
-#define OVERWRITE_ALL {LOOM_KEYS(LOOM_KEY_OVERWRITE, 1, -1)}
+#define OVERWRITE_PAIRS {LOOM_KEYS_EVERY(LOOM_KEY_OVERWRITE, 1, 2)}
+#define BLIND_WRITE (LOOM_CMD_STRINGS | LOOM_CMD_NO_VALUE_READ | LOOM_CMD_NO_LOAD)
 
 static const struct loom_command definitions[] = {
-    {.name = "get", .run = string_get, .arity = 2, .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST,
+    {.name = "get", .run = string_get, .arity = 2,
+     .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST | LOOM_CMD_LIKE_GET,
      .keys = READ, .since = "1.0.0", .syntax = "key",
      .summary = "Returns the string that is stored under a key."},
-    /* With GET or a comparison, SET reads the value that it overwrites. The core infers that from
-     * the flags LOOM_CMD_KEY_VALUE_PAIRS and LOOM_CMD_UNIXTIME_OPTION. */
-    {.name = "set", .run = string_set, .arity = -3,
-     .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST | LOOM_CMD_NO_VALUE_READ |
-              LOOM_CMD_KEY_VALUE_PAIRS | LOOM_CMD_UNIXTIME_OPTION,
-     .growth = LOOM_GROWTH_BY_ARGS, .keys = OVERWRITE, .since = "1.0.0",
+    {.name = "set", .run = string_set, .arity = -3, .flags = BLIND_WRITE | LOOM_CMD_FAST,
+     .growth = LOOM_GROWTH_BY_ARGS, .keys = OVERWRITE, .options = set_options, .since = "1.0.0",
      .syntax = "key value [NX | XX | IFEQ comparison-value | IFNE comparison-value | IFDEQ digest "
                "| IFDNE digest] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | "
                "PXAT unix-time-milliseconds | KEEPTTL]",
      .summary = "Stores a string under a key, optionally with a condition and a time to live.",
-     LOOM_PERMS(LOOM_PERM_WRITE), .acl.read_write_options = "get",
-     .acl.categories = LOOM_CATEGORY_SLOW, .no_undo_argc = LOOM_ANY_ARGC},
+     LOOM_PERMS(LOOM_PERM_WRITE), .acl.categories = LOOM_CATEGORY_SLOW,
+     .no_undo_argc = LOOM_ANY_ARGC},
     {.name = "append", .run = string_append, .arity = 3, .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST,
      .growth = LOOM_GROWTH_MEASURED, .keys = UPDATE, .since = "2.0.0", .syntax = "key value",
      .summary = "Adds bytes to the end of a string, creating the key if it is missing.",
      LOOM_PERMS(LOOM_PERM_WRITE), .no_undo_argc = 3},
     {.name = "delifeq", .run = string_delifeq, .arity = 3,
-     .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST, .keys = UPDATE, .since = "9.0.0",
-     .syntax = "key value",
+     .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST | LOOM_CMD_DELETES, .keys = UPDATE,
+     .since = "9.0.0", .syntax = "key value",
      .summary = "Deletes a key if its string value equals the given value.",
      LOOM_PERMS(LOOM_PERM_WRITE), .no_undo_argc = 3},
-    {.name = "delex", .run = string_delex, .arity = -2, .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST,
-     .keys = UPDATE, .since = "8.4.0",
+    {.name = "delex", .run = string_delex, .arity = -2,
+     .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST | LOOM_CMD_DELETES, .keys = UPDATE, .since = "8.4.0",
      .syntax = "key [IFEQ comparison-value | IFNE comparison-value | IFDEQ digest | IFDNE digest]",
      .summary = "Deletes a key, optionally only if its string value or digest meets a condition.",
      LOOM_PERMS(LOOM_PERM_WRITE), .no_undo_argc = LOOM_ANY_ARGC},
     {.name = "digest", .run = string_digest, .arity = 2, .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST,
      .keys = READ, .since = "8.4.0", .syntax = "key",
      .summary = "Returns the XXH3 hash of a string in hexadecimal."},
-    {.name = "getdel", .run = string_getdel, .arity = 2, .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST,
+    {.name = "getdel", .run = string_getdel, .arity = 2,
+     .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST | LOOM_CMD_DELETES,
      .keys = UPDATE, .since = "6.2.0", .syntax = "key",
      .summary = "Deletes a key and returns the string that it held.", .no_undo_argc = 2},
     {.name = "getex", .run = string_getex, .arity = -2,
-     .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST | LOOM_CMD_UNIXTIME_OPTION, .keys = UPDATE,
-     .since = "6.2.0",
+     .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST | LOOM_CMD_EXPIRY_ONLY, .keys = UPDATE,
+     .options = set_options, .since = "6.2.0",
      .syntax = "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT "
                "unix-time-milliseconds | PERSIST]",
      .summary = "Returns the string under a key, and can set or remove its time to live.",
@@ -64,35 +64,33 @@ static const struct loom_command definitions[] = {
      .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST | LOOM_CMD_SPLITS,
      .keys = {LOOM_KEYS(LOOM_KEY_READ, 1, -1)}, .since = "1.0.0", .syntax = "key [key ...]",
      .summary = "Returns the strings under several keys in one atomic read."},
-    {.name = "mset", .run = string_mset, .arity = -3,
-     .flags = LOOM_CMD_STRINGS | LOOM_CMD_NO_VALUE_READ | LOOM_CMD_KEY_VALUE_PAIRS,
-     .growth = LOOM_GROWTH_BY_ARGS, .keys = OVERWRITE_ALL, .since = "1.0.1",
+    {.name = "mset", .run = string_mset, .arity = -3, .flags = BLIND_WRITE | LOOM_CMD_SPLITS,
+     .growth = LOOM_GROWTH_BY_ARGS, .keys = OVERWRITE_PAIRS, .since = "1.0.1",
      .syntax = "key value [key value ...]",
      .summary = "Stores strings under several keys in one atomic write.",
      LOOM_PERMS(LOOM_PERM_WRITE), .no_undo_argc = 3},
-    {.name = "msetex", .run = string_msetex, .arity = -4,
-     .flags = LOOM_CMD_STRINGS | LOOM_CMD_NO_VALUE_READ | LOOM_CMD_KEY_VALUE_PAIRS |
-              LOOM_CMD_UNIXTIME_OPTION,
-     .growth = LOOM_GROWTH_BY_ARGS, .keys = {LOOM_KEYS_COUNTED(LOOM_KEY_OVERWRITE, 1)},
-     .since = "9.1.0",
+    {.name = "msetex", .run = string_msetex, .arity = -4, .flags = BLIND_WRITE,
+     .growth = LOOM_GROWTH_BY_ARGS,
+     .keys = {{.access = LOOM_KEY_OVERWRITE, .numkeys_index = 1, .first = 2, .step = 2}},
+     .options = set_options, .since = "9.1.0",
      .syntax = "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT "
                "unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
      .summary = "Stores several strings atomically, with an optional condition and time to live.",
      LOOM_PERMS(LOOM_PERM_WRITE)},
     {.name = "msetnx", .run = string_msetnx, .arity = -3,
-     .flags = LOOM_CMD_STRINGS | LOOM_CMD_NO_VALUE_READ | LOOM_CMD_KEY_VALUE_PAIRS,
-     .growth = LOOM_GROWTH_BY_ARGS, .keys = OVERWRITE_ALL, .since = "1.0.1",
+     .flags = LOOM_CMD_STRINGS | LOOM_CMD_NO_VALUE_READ,
+     .growth = LOOM_GROWTH_BY_ARGS, .keys = OVERWRITE_PAIRS, .since = "1.0.1",
      .syntax = "key value [key value ...]",
      .summary = "Stores strings under several keys atomically, unless any of the keys exists.",
      LOOM_PERMS(LOOM_PERM_WRITE)},
     {.name = "psetex", .run = string_psetex, .arity = 4,
-     .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST | LOOM_CMD_NO_VALUE_READ,
+     .flags = BLIND_WRITE | LOOM_CMD_FAST | LOOM_CMD_SETS_EXPIRY,
      .growth = LOOM_GROWTH_BY_ARGS, .keys = OVERWRITE, .since = "2.6.0",
      .syntax = "key milliseconds value",
      .summary = "Stores a string under a key with a time to live in milliseconds.",
      LOOM_PERMS(LOOM_PERM_WRITE), .acl.categories = LOOM_CATEGORY_SLOW, .no_undo_argc = 4},
     {.name = "setex", .run = string_setex, .arity = 4,
-     .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST | LOOM_CMD_NO_VALUE_READ,
+     .flags = BLIND_WRITE | LOOM_CMD_FAST | LOOM_CMD_SETS_EXPIRY,
      .growth = LOOM_GROWTH_BY_ARGS, .keys = OVERWRITE, .since = "2.0.0",
      .syntax = "key seconds value",
      .summary = "Stores a string under a key with a time to live in seconds.",
@@ -134,9 +132,8 @@ static const struct loom_command definitions[] = {
      .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST, .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATE,
      .since = "2.6.0", .syntax = "key increment",
      .summary = "Adds a floating-point number to the value of a key; a missing key counts as 0."},
-    {.name = "increx", .run = string_increx, .arity = -2,
-     .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST | LOOM_CMD_UNIXTIME_OPTION,
-     .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATE, .since = "8.8.0",
+    {.name = "increx", .run = string_increx, .arity = -2, .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST,
+     .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATE, .options = set_options, .since = "8.8.0",
      .syntax = "key [NX | XX] [BYINT integer | BYFLOAT float] [LBOUND lowerbound] [UBOUND "
                "upperbound] [SATURATE] [EX seconds | PX milliseconds | EXAT unix-time-seconds | "
                "PXAT unix-time-milliseconds | PERSIST] [ENX]",

@@ -20,6 +20,7 @@
 #include "plugins/internal/acl/acl.h"
 #include "plugins/internal/acl/password.h"
 #include "plugins/internal/acl/unconfirmed.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/common/conn_describe.h"
 
 #define CLIENT_BYTES 768
@@ -187,11 +188,6 @@ static void auth_script_refused(const struct call *script, const struct refusal 
     record_refusal(script, refusal, "lua");
 }
 
-static bool is_exec(const struct call *call)
-{
-    return session_in_multi(call->session) && strcmp(call->command->name, "exec") == 0;
-}
-
 /* auth_hold_if_pending() holds the call, and returns true, if earlier replies are still pending. An
  * error reply must not overtake them. */
 static bool auth_hold_if_pending(struct call *call)
@@ -205,7 +201,7 @@ static bool auth_hold_if_pending(struct call *call)
 static enum execute_action auth_refuse(struct call *call, const char *error)
 {
     if (auth_hold_if_pending(call)) return EXECUTE_HOLD;
-    if (!is_exec(call)) {
+    if (!call_ends_multi(call)) {
         reply_error(call->reply, "%s", error);
         return EXECUTE_TAKEN;
     }
@@ -316,7 +312,7 @@ bool auth_is_unconfirmed(const struct call *call)
 
 static bool accesses_data(const struct call *call)
 {
-    return (call->command->flags & COMMAND_ROUTED) || is_exec(call) ||
+    return (call->command->flags & COMMAND_ROUTED) || call_ends_multi(call) ||
            (category_bits(call->command) & LOOM_CATEGORY_PUBSUB);
 }
 
@@ -379,7 +375,7 @@ static enum execute_action authorize_permissions(struct call *call)
     if (permissions_allow(session->permissions, call->command, call->argc, call->argv, db,
                           &refusal)) {
         if (t != NULL) t->selected = (uint8_t)(command_db_after(call->command, call->argv, db) + 1);
-        return t != NULL && is_exec(call) ? authorize_queued(call) : EXECUTE_NOW;
+        return t != NULL && call_ends_multi(call) ? authorize_queued(call) : EXECUTE_NOW;
     }
     if (auth_hold_if_pending(call)) return EXECUTE_HOLD;
     record_refusal(call, &refusal, t != NULL ? "multi" : "toplevel");

@@ -1,10 +1,10 @@
 /* This file derives the ACL categories and key permissions of a command from its definition. */
 #include "plugins/internal/acl/category.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "core/base/metric.h"
+#include "plugins/internal/common/command_properties.h"
 
 #define BIT(name) LOOM_CATEGORY_##name
 #define COUNT(table) (sizeof(table) / sizeof *(table))
@@ -127,21 +127,6 @@ uint64_t category_bits(const struct command *def)
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
-bool category_has_read_write_option(const struct command *def, uint32_t argc,
-                                    const struct loom_slice *argv)
-{
-    uint32_t first_option = (uint32_t)abs(def->arity);
-
-    for (const char *at = def->acl.read_write_options; at != NULL && *at != '\0';) {
-        struct loom_slice option = slice_of(at, strcspn(at, " "));
-
-        for (uint32_t i = first_option; option.len > 0 && i < argc; i++)
-            if (slice_compare_nocase(option, argv[i]) == 0) return true;
-        at += option.len + strspn(at + option.len, " ");
-    }
-    return false;
-}
-
 /* key_needs() returns the permissions that the command's key number i needs. `access` is the access
  * mode of the key group that contains the key. */
 static unsigned key_needs(const struct command *def, uint32_t i, uint8_t access)
@@ -156,50 +141,36 @@ static unsigned key_needs(const struct command *def, uint32_t i, uint8_t access)
     return access == LOOM_KEY_READ ? KEY_READ : access == LOOM_KEY_UPDATE ? KEY_BOTH : KEY_WRITE;
 }
 
-/* sort_next_option() returns the index of the SORT option after argv[i]. It skips option values as
- * SORT does, because a pattern may itself be the word "store". */
-static uint32_t sort_next_option(const struct loom_slice *argv, uint32_t i)
+bool category_reveals_value(const struct command *def)
 {
-    if (slice_is(argv[i], "limit")) return i + 3;
-    return i + 1 +
-           (slice_is(argv[i], "by") || slice_is(argv[i], "get") || slice_is(argv[i], "store"));
+    const uint32_t flags = def->flags & (COMMAND_READ | COMMAND_ADMIN | COMMAND_INTERNAL);
+
+    return flags == COMMAND_READ && def->first_key != 0 && !command_runs_script(def) &&
+           !(def->properties & LOOM_CMD_NO_VALUE_READ) && !(category_bits(def) & BIT(ADMIN)) &&
+           (key_needs(def, 0, LOOM_KEY_READ) & KEY_READ);
 }
 
 uint32_t category_key_pattern(const struct command *def, uint32_t argc,
                               const struct loom_slice *argv)
 {
     if (def->shape != SHAPE_KEY_PATTERNS) return 0;
-    for (uint32_t i = 2; i + 1 < argc; i = sort_next_option(argv, i))
-        if (slice_is(argv[i], "get") || (slice_is(argv[i], "by") && argv[i + 1].len > 0 &&
-                                         memchr(argv[i + 1].data, '*', argv[i + 1].len) != NULL))
-            return i;
-    return 0;
-}
+    for (struct option_cursor at = {0}; command_next_option(def, argc, argv, &at);) {
+        if (!(at.option->flags & ARG_READS_PATTERN) || at.value == argc) continue;
+        const struct loom_slice value = argv[at.value];
 
-uint32_t category_stored_key(uint32_t argc, const struct loom_slice *argv)
-{
-    uint32_t found = 0;
-
-    for (uint32_t i = 2; i + 1 < argc; i = sort_next_option(argv, i))
-        if (slice_is(argv[i], "store")) found = i + 1;
-    return found;
-}
-
-uint32_t category_keys_option(uint32_t argc, const struct loom_slice *argv)
-{
-    for (uint32_t i = 6; i < argc; i++) {
-        if (slice_is(argv[i], "keys")) return i + 1;
-        i += slice_is(argv[i], "auth") ? 1 : slice_is(argv[i], "auth2") ? 2 : 0;
+        if (!(at.option->flags & ARG_NEEDS_STAR) ||
+            (value.len > 0 && memchr(value.data, '*', value.len) != NULL))
+            return at.value - 1;
     }
     return 0;
 }
 
-/* migrated_key() returns the index of the first key of a MIGRATE command. */
-static uint32_t migrated_key(uint32_t argc, const struct loom_slice *argv)
+uint32_t category_keys_option(const struct command *def, uint32_t argc,
+                              const struct loom_slice *argv)
 {
-    uint32_t first = category_keys_option(argc, argv);
-
-    return first != 0 && argv[3].len == 0 ? first : 3;
+    for (struct option_cursor at = {0}; command_next_option(def, argc, argv, &at);)
+        if (at.option->flags & ARG_KEYS_FOLLOW) return at.value;
+    return 0;
 }
 
 uint32_t
@@ -215,19 +186,22 @@ category_refused_key(const struct command *def, uint32_t argc, const struct loom
     struct key_positions positions;
 
     if (def->shape == SHAPE_KEYS_OPTION) {
-        uint32_t first = migrated_key(argc, argv);
+        uint32_t first = argv[3].len == 0 ? category_keys_option(def, argc, argv) : 0;
 
-        for (uint32_t i = first; i < (first == 3 ? 4 : argc); i++)
+        if (first == 0) return allows(arg, argv[3], KEY_BOTH) ? 0 : 3;
+        for (uint32_t i = first; i < argc; i++)
             if (!allows(arg, argv[i], KEY_BOTH)) return i;
         return 0;
     }
     if (def->shape == SHAPE_KEY_PATTERNS) {
         if (!allows(arg, argv[1], KEY_READ)) return 1;
-        for (uint32_t i = 2; i + 1 < argc; i = sort_next_option(argv, i))
-            if (slice_is(argv[i], "store") && !allows(arg, argv[i + 1], KEY_WRITE)) return i + 1;
+        for (struct option_cursor at = {0}; command_next_option(def, argc, argv, &at);)
+            if ((at.option->flags & ARG_STORES_KEY) && at.value < argc &&
+                !allows(arg, argv[at.value], KEY_WRITE))
+                return at.value;
         return 0;
     }
-    bool needs_both = category_has_read_write_option(def, argc, argv);
+    bool needs_both = command_option_flags(def, argc, argv) & LOOM_ARG_NEEDS_READ_WRITE;
 
     by_groups.key_groups = groups;
     command_key_positions(&by_groups, argc, argv, &positions);

@@ -42,14 +42,12 @@ category_refused_key(const struct command *def, uint32_t argc, const struct loom
  * keys through a pattern. It returns 0 if no such option exists or the command is not like SORT. */
 uint32_t category_key_pattern(const struct command *def, uint32_t argc,
                               const struct loom_slice *argv);
-/* category_stored_key() returns the index in argv of the key that SORT writes, or 0 for none. */
-uint32_t category_stored_key(uint32_t argc, const struct loom_slice *argv);
 /* category_keys_option() returns the index of the argument after the KEYS option of MIGRATE, or 0
  * if the command does not have that option. */
-uint32_t category_keys_option(uint32_t argc, const struct loom_slice *argv);
-/* category_has_read_write_option() returns true if an option makes the command both read and write
- * its keys, as GET does for SET. */
-bool category_has_read_write_option(const struct command *def, uint32_t argc,
-                                    const struct loom_slice *argv);
+uint32_t category_keys_option(const struct command *def, uint32_t argc,
+                              const struct loom_slice *argv);
+/* category_reveals_value() returns true for a read whose reply depends on the value of its key,
+ * and needs the read permission. GET and HGET are such reads, but TTL and HLEN are not. */
+bool category_reveals_value(const struct command *def);
 
 #endif

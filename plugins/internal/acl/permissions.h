@@ -109,9 +109,9 @@ bool permissions_allow(const struct permissions *permissions, const struct comma
  * pattern must be identical to one of the user's channel patterns. */
 bool permissions_allow_channel(const struct permissions *permissions, struct loom_slice name,
                                bool is_pattern);
-/* permissions_allow_reading() returns true if one selector has the database, a common command that
- * returns values, and a pattern that allows reading the key. If is_prefix is true, the pattern must
- * allow every key that begins with `name`. */
+/* permissions_allow_reading() returns true if one selector has the database, a command with
+ * category_reveals_value(), and a pattern that allows reading the key. If is_prefix is true, the
+ * pattern must allow every key that begins with `name`. */
 bool permissions_allow_reading(const struct permissions *permissions, uint8_t db,
                                struct loom_slice name, bool is_prefix);
 /* permissions_allow_all() returns true if one selector allows every command, key, channel and

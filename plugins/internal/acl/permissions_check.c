@@ -6,6 +6,7 @@
 
 #include "core/base/metric.h"
 #include "plugins/common/glob.h"
+#include "plugins/internal/common/command_properties.h"
 
 enum { RESULT_UNKNOWN, RESULT_ALLOWED, RESULT_REFUSED };
 
@@ -43,33 +44,32 @@ static bool rule_names(struct loom_slice text, const char *name, const struct ac
     return query->argc > 1 && slice_compare_nocase(first, query->argv[1]) == 0;
 }
 
-/* rule_names_counterpart() returns true if the queried command does here what the command `text`
- * does in Redis. A rule that denies the one also denies the other, so that the users of a Redis
- * server gain no rights. */
-static bool rule_names_counterpart(struct loom_slice text, const char *name,
-                                   const struct access_query *query, bool *is_cacheable)
+/* rule_names_counterpart() returns true if `def` does here what the command `text`, or one of its
+ * subcommands, does in Redis. A rule that denies the one also denies the other, so that the users
+ * of a Redis server gain no rights. */
+static bool rule_names_counterpart(struct loom_slice text, const struct command *def)
 {
-    static const char *const pairs[][2] = {
-        {"sync", "loom.backup"},          {"psync", "loom.backup"},
-        {"module", "plugin|load"},        {"module|load", "plugin|load"},
-        {"module|loadex", "plugin|load"}, {"failover", "loom.cluster|transfer"},
-        {"config|set", "config|force"},   {"config|set", "config|reset"}};
+    struct loom_slice rest =
+        slice_of_text(def->acl.redis_commands != NULL ? def->acl.redis_commands : "");
 
-    for (size_t i = 0; i < sizeof pairs / sizeof *pairs; i++)
-        if (slice_is(text, pairs[i][0]) &&
-            rule_names(slice_of_text(pairs[i][1]), name, query, is_cacheable))
+    while (rest.len > 0) {
+        struct loom_slice name = slice_cut(&rest, ' ');
+
+        if (slice_compare_nocase(text, name) == 0 ||
+            slice_compare_nocase(text, slice_cut(&name, '|')) == 0)
             return true;
+    }
     return false;
 }
 
 static bool selector_allows_command(struct selector *s, const struct access_query *query)
 {
     size_t index = command_index(query->def);
-    bool is_cacheable = command_at(index) == query->def, allows = s->all_commands;
+    const struct command *top = command_at(index);
+    bool is_cacheable = top == query->def, allows = s->all_commands;
     uint8_t result = is_cacheable ? LOAD_RELAXED(s->command_cache[index]) : RESULT_UNKNOWN;
 
     if (result != RESULT_UNKNOWN) return result == RESULT_ALLOWED;
-    const char *name = command_at(index)->name;
     uint64_t categories = category_bits(query->def);
 
     for (uint32_t i = 0; i < s->rules.n; i++) {
@@ -77,10 +77,10 @@ static bool selector_allows_command(struct selector *s, const struct access_quer
 
         if (rule->category != CATEGORIES) {
             if (categories >> rule->category & 1) allows = rule->allows;
-        } else if (rule_names(rule->text, name, query, &is_cacheable)) {
+        } else if (rule_names(rule->text, top->name, query, &is_cacheable)) {
             allows = rule->allows;
-        } else if (!rule->allows &&
-                   rule_names_counterpart(rule->text, name, query, &is_cacheable)) {
+        } else if (!rule->allows && (rule_names_counterpart(rule->text, query->def) ||
+                                     rule_names_counterpart(rule->text, top))) {
             allows = false;
         }
     }
@@ -120,8 +120,10 @@ static bool selector_allows_dbs(const struct selector *s, const struct access_qu
         if (!selector_allows_db(s, query, 2, ret)) return false;
         break;
     case SHAPE_DB_OPTION:
-        for (uint32_t i = 3; i + 1 < query->argc; i++)
-            if (slice_is(query->argv[i], "db") && !selector_allows_db(s, query, i + 1, ret))
+        for (struct option_cursor at = {0};
+             command_next_option(query->def, query->argc, query->argv, &at);)
+            if ((at.option->flags & ARG_NAMES_DB) && at.value < query->argc &&
+                !selector_allows_db(s, query, at.value, ret))
                 return false;
         break;
     default:
@@ -210,8 +212,6 @@ bool permissions_allow(const struct permissions *permissions, const struct comma
     struct refusal refusal;
 
     if (def->flags & COMMAND_NO_AUTH) return true;
-    if (def->authorized_as != NULL)
-        query.def = command_find(slice_of(def->authorized_as, strlen(def->authorized_as)));
     for (uint32_t i = 0; i < permissions->n_selectors; i++) {
         if (selector_allows(&permissions->selectors[i], &query, &refusal)) return true;
         if (i == 0 || refusal.kind > ret->kind ||
@@ -248,17 +248,27 @@ static bool ends_with_star(struct loom_slice pattern)
 /* A rule such as +get|NAME allows one key, so it does not count for a prefix. */
 static bool selector_allows_a_reader(struct selector *s, struct loom_slice name, bool is_prefix)
 {
-    static const char *const readers[] = {"get",    "mget",   "getrange", "hget",     "hgetall",
-                                          "hscan",  "lrange", "sscan",    "smembers", "zrange",
-                                          "xrange", "dump",   "json.get", "json.mget"};
+    for (size_t i = 0; i < command_count(); i++) {
+        const struct command *def = command_at(i);
+        const struct loom_slice argv[] = {slice_of_text(def->name), name};
+        const struct access_query query = {def, is_prefix ? 1 : 2, argv, 0};
 
-    for (size_t i = 0; i < sizeof readers / sizeof *readers; i++) {
-        const struct loom_slice argv[] = {slice_of_text(readers[i]), name};
-        const struct access_query query = {command_find(argv[0]), is_prefix ? 1 : 2, argv, 0};
-
-        if (query.def != NULL && selector_allows_command(s, &query)) return true;
+        if (category_reveals_value(def) && selector_allows_command(s, &query)) return true;
     }
     return false;
+}
+
+static bool selector_allows_reading(const struct selector *s, struct loom_slice name,
+                                    bool is_prefix)
+{
+    for (uint32_t i = 0; i < s->keys.n; i++) {
+        const struct permissions_rule *rule = &s->keys.all[i];
+
+        if ((rule->needs & KEY_READ) && (!is_prefix || ends_with_star(rule->text)) &&
+            glob_match_once(rule->text, name))
+            return true;
+    }
+    return s->all_keys;
 }
 
 bool permissions_allow_reading(const struct permissions *permissions, uint8_t db,
@@ -267,15 +277,10 @@ bool permissions_allow_reading(const struct permissions *permissions, uint8_t db
     for (uint32_t i = 0; i < permissions->n_selectors; i++) {
         struct selector *s = &permissions->selectors[i];
 
-        if (!(s->dbs >> db & 1) || !selector_allows_a_reader(s, name, is_prefix)) continue;
-        if (s->all_keys || selector_reads_all(s)) return true;
-        for (uint32_t k = 0; k < s->keys.n; k++) {
-            const struct permissions_rule *rule = &s->keys.all[k];
-
-            if ((rule->needs & KEY_READ) && (!is_prefix || ends_with_star(rule->text)) &&
-                glob_match_once(rule->text, name))
-                return true;
-        }
+        if ((s->dbs >> db & 1) &&
+            (selector_reads_all(s) || selector_allows_reading(s, name, is_prefix)) &&
+            selector_allows_a_reader(s, name, is_prefix))
+            return true;
     }
     return false;
 }

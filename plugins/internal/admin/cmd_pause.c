@@ -4,6 +4,7 @@
 #include "core/command/transaction.h"
 #include "core/server/conn_requests.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/admin/introspect_traits.h"
 #include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/scripting/api.h"
 
@@ -45,7 +46,7 @@ static bool pause_is_write(const struct call *call, const struct command *comman
 {
     const struct scripting_api *scripting = service_find(SERVICE_SCRIPTING);
 
-    if (!(command->flags & WRITE_FLAGS)) return strcmp(command->name, "pfcount") == 0;
+    if (!(command->flags & WRITE_FLAGS)) return traits_has_flag(command, "may_replicate", false);
     if (slice_begins(slice_of_text(command->name), "script|")) return false;
     return !(command->flags & COMMAND_SCRIPT) || scripting == NULL ||
            !scripting->declares_no_writes(server_of(call), argv, call->now_ms);
@@ -53,8 +54,7 @@ static bool pause_is_write(const struct call *call, const struct command *comman
 
 static bool pause_call_is_write(const struct call *call)
 {
-    if (strcmp(call->command->name, "exec") != 0 || !session_in_multi(call->session))
-        return pause_is_write(call, call->command, call->argv);
+    if (!call_ends_multi(call)) return pause_is_write(call, call->command, call->argv);
     for (const struct queued *q = call->session->transaction->first; q != NULL; q = q->next)
         if (pause_is_write(call, q->command, q->argv)) return true;
     return false;

@@ -333,10 +333,10 @@ static void run_plugin_swap(struct call *call)
 
 /* These commands are not allowed in MULTI, because the configuration lock must be taken before
  * partition locks. */
-#define SUBCOMMAND(name, run, arity, flags, syntax, summary)                                       \
+#define SUBCOMMAND(name, run, arity, flags, syntax, ...)                                           \
     CMD_DEF("plugin|" name, run, arity,                                                            \
             COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI | (flags), "server", "1.0.0",       \
-            syntax, summary)
+            syntax, __VA_ARGS__)
 
 const struct command plugin_subcommands[] = {
     SUBCOMMAND("help", cmd_help, 2, 0, "", "Lists the subcommands."),
@@ -345,7 +345,8 @@ const struct command plugin_subcommands[] = {
                "eviction.sieve, for example."),
     SUBCOMMAND("list", run_list, 2, 0, "", "Lists the loaded plugins."),
     SUBCOMMAND("load", run_plugin_load, 3, 0, "file",
-               "Loads a shared object from plugins.path, so that its plugins can be selected."),
+               "Loads a shared object from plugins.path, so that its plugins can be selected.",
+               .acl.redis_commands = "module|load module|loadex"),
     SUBCOMMAND("swap", run_plugin_swap, -4, COMMAND_NO_SLOWLOG,
                "kind name [option value [option value ...]]",
                "Replaces the eviction policy of every node, or this node's discovery plugin, or "

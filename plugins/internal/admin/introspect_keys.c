@@ -6,6 +6,7 @@
 #include "plugins/internal/acl/category.h"
 #include "plugins/internal/admin/introspect.h"
 #include "plugins/internal/admin/introspect_traits.h"
+#include "plugins/internal/common/command_properties.h"
 
 size_t introspect_key_groups(const struct command *command,
                              struct loom_key_spec ret[LOOM_KEY_SPECS_MAX])
@@ -156,7 +157,7 @@ static void query_set_run(struct key_query *q, size_t run, uint32_t first, uint3
 /* query_find_migrated() finds the keys of MIGRATE. With the option KEYS, the key must be empty. */
 static void query_find_migrated(struct key_query *q)
 {
-    uint32_t first = category_keys_option(q->argc, q->argv);
+    uint32_t first = category_keys_option(q->command, q->argc, q->argv);
 
     if (first == 0 || first == q->argc) query_set_run(q, 0, 3, 1);
     else if (q->argv[3].len == 0) query_set_run(q, 0, first, q->argc - first);
@@ -171,7 +172,7 @@ static void query_find_keys(struct key_query *q)
     if (q->command->shape == SHAPE_KEYS_OPTION) {
         query_find_migrated(q);
     } else if (q->command->shape == SHAPE_KEY_PATTERNS) {
-        uint32_t stored = category_stored_key(q->argc, q->argv);
+        uint32_t stored = command_option_value(q->command, q->argc, q->argv, ARG_STORES_KEY);
 
         query_set_run(q, 0, 1, 1);
         if (stored != 0 && (q->command->flags & COMMAND_WRITE)) query_set_run(q, 2, stored, 1);
@@ -186,16 +187,13 @@ static void query_find_keys(struct key_query *q)
 }
 
 /* As in Valkey, a malformed BITFIELD counts as a write. */
-static bool bitfield_only_reads(const struct key_query *q)
+static bool options_only_read(const struct key_query *q)
 {
-    uint32_t i = 2;
+    struct option_cursor at = {0};
 
-    while (i < q->argc) {
-        if (slice_is(q->argv[i], "get")) i += 3;
-        else if (slice_is(q->argv[i], "overflow")) i += 2;
-        else return false;
-    }
-    return i == q->argc;
+    while (command_next_option(q->command, q->argc, q->argv, &at))
+        if ((at.option->flags & LOOM_ARG_NEEDS_READ_WRITE) || at.next > q->argc) return false;
+    return !at.has_unknown;
 }
 
 /* query_flags() returns the flags of the keys in a run. They may depend on the options. */
@@ -204,11 +202,12 @@ static struct loom_slice query_flags(const struct key_query *q, size_t run)
     struct loom_slice flags = group_flags(q->command, q->groups, run);
 
     if (memmem(flags.data, flags.len, "variable_flags", 14) == NULL) return flags;
-    if (strcmp(q->command->name, "delex") == 0)
+    if (q->command->properties & LOOM_CMD_DELETES)
         return slice_of_text(q->argc > 2 ? "RW delete" : "RM delete");
-    if (strcmp(q->command->name, "bitfield") == 0)
-        return slice_of_text(bitfield_only_reads(q) ? "RO access" : "RW access update");
-    bool returns_value = category_has_read_write_option(q->command, q->argc, q->argv);
+    if (q->command->acl.first_key == LOOM_PERM_READ)
+        return slice_of_text(options_only_read(q) ? "RO access" : "RW access update");
+    bool returns_value =
+        command_option_flags(q->command, q->argc, q->argv) & LOOM_ARG_NEEDS_READ_WRITE;
 
     return slice_of_text(returns_value ? "RW access update" : "OW update");
 }

@@ -23,6 +23,8 @@ static const struct trait added_flags[] = {
     {"loading",
      "acl|deluser acl|load acl|save acl|setuser debug memory|malloc-stats memory|purge "
      "xgroup|help xinfo|help"},
+    {"may_replicate", /* COMMAND INFO does not show this flag. */
+     "pfcount"},
     {"movablekeys",
      "migrate sort_ro"},
     {"no_async_loading",

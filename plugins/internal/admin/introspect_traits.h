@@ -1,6 +1,6 @@
 /* A trait is a part of a command's entry in COMMAND INFO that is taken from Valkey 9.1, or from
  * Redis for a command that only Redis has. Clients route and cache commands by these values. The
- * node never uses them, so they are not part of the command definitions.
+ * node only imitates those servers with them, so they are not part of the command definitions.
  *
  * Only the bundled commands have traits. tests/e2e/commands/test_command_info.py checks them.
  *

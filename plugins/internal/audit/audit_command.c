@@ -9,6 +9,7 @@
 
 #include "core/server/audit.h"
 #include "core/server/conn.h"
+#include "plugins/internal/common/command_properties.h"
 
 /* Maximum number of bytes that are recorded of one argument. */
 #define ARG_BYTES_MAX 100u
@@ -36,9 +37,6 @@ static const struct audit_policy {
     {"client|", AUDIT_COMMAND, ALL},
     {"config|get", UNRECORDED, 0},
     {"config|", AUDIT_CONFIG, 0}, /* server.c reports each changed setting as a separate event. */
-    {"flushall", AUDIT_COMMAND, 0},
-    {"flushdb", AUDIT_COMMAND, 0},
-    {"swapdb", AUDIT_COMMAND, ALL},
     {"function|delete", AUDIT_COMMAND, 1},
     {"function|flush", AUDIT_COMMAND, 0},
     {"function|load", AUDIT_COMMAND, 0},
@@ -80,6 +78,9 @@ static struct audit_policy policy_of(const struct command *command)
 
     if (child != NULL && strcmp(child, "|help") == 0)
         return (struct audit_policy){.kind = UNRECORDED};
+    if (command_is_flush(command)) return (struct audit_policy){.kind = AUDIT_COMMAND};
+    if (command->shape == SHAPE_TWO_DBS)
+        return (struct audit_policy){.kind = AUDIT_COMMAND, .n_shown = ALL};
     for (size_t i = 0; i < sizeof policies / sizeof *policies; i++) {
         size_t n = strlen(policies[i].name);
 
@@ -110,7 +111,7 @@ static void describe_call(const struct call *call, uint32_t n_shown, char ret[AU
         n += snprintf(ret + n, AUDIT_MESSAGE_BYTES - (size_t)n, " %.*s", (int)bytes,
                       call->argv[i].data);
     }
-    if (strcmp(call->command->name, "flushdb") == 0)
+    if (command_is_flush(call->command) && call->command->shape != SHAPE_ALL_DBS)
         snprintf(ret + n, AUDIT_MESSAGE_BYTES - (size_t)n, " of database %u", call->session->db);
 }
 

@@ -5,6 +5,7 @@
 #define PLUGINS_INTERNAL_COMMON_COMMAND_HELPERS_H
 
 #include "core/command/command.h"
+#include "core/command/session.h"
 
 /* command_find_in() is like command_find(), but returns NULL for a command that does not exist in
  * the given epochs. */
@@ -34,6 +35,12 @@ static inline int command_keys(const struct command *command, uint32_t argc,
 static inline bool call_is_exec(const struct call *call)
 {
     return !(call->command->flags & COMMAND_ROUTED);
+}
+
+/* call_ends_multi() returns true if a client's call is the EXEC of its open transaction. */
+static inline bool call_ends_multi(const struct call *call)
+{
+    return session_in_multi(call->session) && strcmp(call->command->name, "exec") == 0;
 }
 
 /* call_lock() and call_unlock() lock and unlock one partition for a command with COMMAND_OWN_LOCKS.

@@ -14,6 +14,7 @@
 #include "core/store/access.h"
 #include "core/store/types.h"
 #include "plugins/common/rdb.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/keyspace/keyspace.h"
 #include "plugins/internal/keyspace/type_call.h"
 
@@ -307,17 +308,27 @@ static int normalize_restore(struct call *call, struct normalized *n)
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
+static const struct loom_command_option restore_options[] = {{"replace", 0, ARG_REPLACES_KEY},
+                                                             {"absttl", 0, 0},
+                                                             {"idletime", 1, 0},
+                                                             {"freq", 1, 0},
+                                                             {"append", 0, 0},
+                                                             {"offset", 1, 0},
+                                                             {0}};
+
 const struct command keyspace_dump_commands[] = {
+    /* DUMP moves what the cache holds to another server, so it loads no row. */
     CMD_DEF("dump", run_dump, 2, COMMAND_READ, "generic", "2.6.0", "key",
-            "Returns a value serialized in Redis' format, for use with RESTORE.",
-            CMD_KEYS(1, 1, 1)),
+            "Returns a value serialized in Redis' format, for use with RESTORE.", CMD_KEYS(1, 1, 1),
+            .properties = LOOM_CMD_NO_LOAD | PROPERTY_RUNS_AT_FOLLOWER),
     CMD_DEF("restore", run_restore, -4,
-            COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | COMMAND_NORMALIZED | COMMAND_BLIND,
-            "generic", "2.6.0",
+            COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | COMMAND_NORMALIZED, "generic",
+            "2.6.0",
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
             "Creates a key from a value that DUMP serialized in LoomCache or Redis.",
             CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_WRITE),
-            .acl.categories = LOOM_CATEGORY_DANGEROUS, .normalize = normalize_restore),
+            .acl.categories = LOOM_CATEGORY_DANGEROUS, .normalize = normalize_restore,
+            .options = restore_options, .properties = LOOM_CMD_NO_VALUE_READ | PROPERTY_RESTORES),
     /* COMMAND_ADMIN would write every key to the audit log. */
     CMD_DEF(
         "loom.restore", run_loom_restore, -4,
@@ -326,6 +337,7 @@ const struct command keyspace_dump_commands[] = {
         "Creates or continues a key from the records of a backup, for loomctl restore.",
         CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_WRITE),
         .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS,
-        .normalize = normalize_restore),
+        .normalize = normalize_restore, .options = restore_options,
+        .properties = PROPERTY_RESTORES | PROPERTY_RESTORES_BACKUP),
     {.name = NULL},
 };

@@ -3,7 +3,7 @@
  *
  * SET, GETEX and related commands also set expiry times. They are in the strings plugin. */
 #include "core/command/execute.h"
-#include "core/command/normalize.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/keyspace/keyspace.h"
 
 /* ---- setting -------------------------------------------------------------------------------- */
@@ -84,16 +84,6 @@ static void run_pexpire(struct call *call) { expire(call, 1, call->now_ms); }
 static void run_expireat(struct call *call) { expire(call, 1000, 0); }
 static void run_pexpireat(struct call *call) { expire(call, 1, 0); }
 
-static int normalize_expireat(struct call *call, struct normalized *n)
-{
-    return normalize_time(call, n, (uint32_t)call->command->first_key + 1, 1000);
-}
-
-static int normalize_pexpireat(struct call *call, struct normalized *n)
-{
-    return normalize_time(call, n, (uint32_t)call->command->first_key + 1, 1);
-}
-
 static void run_persist(struct call *call)
 {
     const struct store_key *key = &call->keys[0];
@@ -140,26 +130,31 @@ static void run_pexpiretime(struct call *call) { reply_expiry(call, 1, unix_epoc
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
-#define EXPIRE_COMMAND(name_, run_, normalize_, since_, unit_, summary_)                           \
-    CMD_DEF(name_, run_, -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND | COMMAND_NORMALIZED,    \
-            "generic", since_, "key " unit_ " [NX | XX | GT | LT]", summary_, CMD_KEYS(1, 1, 1),   \
-            LOOM_PERMS(LOOM_PERM_WRITE), .normalize = normalize_, .no_undo_argc = LOOM_ANY_ARGC)
+/* The expiry time belongs to the cached key, and not to its value or row. */
+#define OF_EXPIRY (LOOM_CMD_NO_VALUE_READ | LOOM_CMD_NO_LOAD)
+#define EXPIRE_COMMAND(name_, run_, unix_time_, since_, unit_, summary_)                           \
+    CMD_DEF(name_, run_, -3,                                                                       \
+            COMMAND_WRITE | COMMAND_FAST | ((unix_time_) != 0) * COMMAND_NORMALIZED, "generic",    \
+            since_, "key " unit_ " [NX | XX | GT | LT]", summary_, CMD_KEYS(1, 1, 1),              \
+            LOOM_PERMS(LOOM_PERM_WRITE), .no_undo_argc = LOOM_ANY_ARGC,                            \
+            .properties = OF_EXPIRY | LOOM_CMD_EXPIRY_ONLY | (unix_time_))
 #define QUERY_COMMAND(name_, run_, since_, summary_)                                               \
-    CMD_DEF(name_, run_, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", since_, "key", \
-            summary_, CMD_KEYS(1, 1, 1))
+    CMD_DEF(name_, run_, 2, COMMAND_READ | COMMAND_FAST, "generic", since_, "key", summary_,       \
+            CMD_KEYS(1, 1, 1),                                                                     \
+            .properties = OF_EXPIRY | PROPERTY_RUNS_AT_FOLLOWER | PROPERTY_NO_ACCESS)
 
 const struct command keyspace_expire_commands[] = {
-    EXPIRE_COMMAND("expire", run_expire, NULL, "1.0.0", "seconds",
+    EXPIRE_COMMAND("expire", run_expire, 0, "1.0.0", "seconds",
                    "Sets a key's time to live in seconds."),
-    EXPIRE_COMMAND("pexpire", run_pexpire, NULL, "2.6.0", "milliseconds",
+    EXPIRE_COMMAND("pexpire", run_pexpire, 0, "2.6.0", "milliseconds",
                    "Sets a key's time to live in milliseconds."),
-    EXPIRE_COMMAND("expireat", run_expireat, normalize_expireat, "1.2.0", "unix-time-seconds",
+    EXPIRE_COMMAND("expireat", run_expireat, LOOM_CMD_UNIXTIME_S, "1.2.0", "unix-time-seconds",
                    "Sets a key's expiry as a Unix time in seconds."),
-    EXPIRE_COMMAND("pexpireat", run_pexpireat, normalize_pexpireat, "2.6.0",
+    EXPIRE_COMMAND("pexpireat", run_pexpireat, LOOM_CMD_UNIXTIME_MS, "2.6.0",
                    "unix-time-milliseconds", "Sets a key's expiry as a Unix time in milliseconds."),
-    CMD_DEF("persist", run_persist, 2, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND, "generic",
-            "2.2.0", "key", "Removes a key's expiry.", CMD_KEYS(1, 1, 1),
-            LOOM_PERMS(LOOM_PERM_WRITE), .no_undo_argc = 2),
+    CMD_DEF("persist", run_persist, 2, COMMAND_WRITE | COMMAND_FAST, "generic", "2.2.0", "key",
+            "Removes a key's expiry.", CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_WRITE),
+            .no_undo_argc = 2, .properties = OF_EXPIRY | LOOM_CMD_EXPIRY_ONLY),
     QUERY_COMMAND("ttl", run_ttl, "1.0.0", "Returns a key's remaining time to live in seconds."),
     QUERY_COMMAND("pttl", run_pttl, "2.6.0",
                   "Returns a key's remaining time to live in milliseconds."),

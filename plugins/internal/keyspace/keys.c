@@ -9,6 +9,7 @@
 #include "core/store/effects.h"
 #include "core/store/pool.h"
 #include "core/store/types.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/keyspace/keyspace.h"
 
 #define COPY_SMALL_BYTES 256
@@ -337,37 +338,47 @@ static void run_flushall(struct call *call) { flush(call, -1); }
 
 /* These writes store at most one key, and do that first. Removing a key cannot fail. */
 #define NO_UNDO .no_undo_argc = LOOM_ANY_ARGC
+#define DELETES (LOOM_CMD_DELETES | LOOM_CMD_NO_VALUE_READ | LOOM_CMD_NO_LOAD)
+#define PEEKS (LOOM_CMD_NO_VALUE_READ | PROPERTY_RUNS_AT_FOLLOWER | PROPERTY_NO_ACCESS)
+
+static const struct loom_command_option copy_options[] = {
+    {"db", 1, ARG_NAMES_DB}, {"replace", 0, 0}, {0}};
 
 const struct command keyspace_key_commands[] = {
-    CMD_DEF("del", run_del, -2, COMMAND_WRITE | COMMAND_BLIND, "generic", "1.0.0", "key [key ...]",
+    CMD_DEF("del", run_del, -2, COMMAND_WRITE, "generic", "1.0.0", "key [key ...]",
             "Deletes keys, and returns the number that existed.", CMD_KEYS(1, -1, 1),
-            LOOM_PERMS(LOOM_PERM_WRITE), NO_UNDO),
-    CMD_DEF("unlink", run_del, -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND, "generic", "4.0.0",
+            LOOM_PERMS(LOOM_PERM_WRITE), NO_UNDO, .properties = DELETES, CMD_SPLIT(KEYS, NUMBERS)),
+    CMD_DEF("unlink", run_del, -2, COMMAND_WRITE | COMMAND_FAST, "generic", "4.0.0",
             "key [key ...]", "Deletes keys, in the same way as DEL.", CMD_KEYS(1, -1, 1),
-            LOOM_PERMS(LOOM_PERM_WRITE), NO_UNDO),
-    CMD_DEF("exists", run_exists, -2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic",
-            "1.0.0", "key [key ...]",
+            LOOM_PERMS(LOOM_PERM_WRITE), NO_UNDO, .properties = DELETES, CMD_SPLIT(KEYS, NUMBERS)),
+    CMD_DEF("exists", run_exists, -2, COMMAND_READ | COMMAND_FAST, "generic", "1.0.0",
+            "key [key ...]",
             "Returns the number of given keys that exist. A key given twice counts twice.",
-            CMD_KEYS(1, -1, 1), LOOM_PERMS(LOOM_PERM_METADATA)),
-    CMD_DEF("touch", run_touch, -2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "3.2.1",
+            CMD_KEYS(1, -1, 1), LOOM_PERMS(LOOM_PERM_METADATA), .properties = PEEKS,
+            CMD_SPLIT(KEYS, NUMBERS)),
+    CMD_DEF("touch", run_touch, -2, COMMAND_READ | COMMAND_FAST, "generic", "3.2.1",
             "key [key ...]", "Marks keys as accessed, and returns the number that exist.",
-            CMD_KEYS(1, -1, 1), LOOM_PERMS(LOOM_PERM_METADATA), .always_touches = true),
-    CMD_DEF("type", run_type, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "1.0.0",
-            "key", "Returns the type of a key's value, or none.", CMD_KEYS(1, 1, 1),
-            LOOM_PERMS(LOOM_PERM_METADATA)),
+            CMD_KEYS(1, -1, 1), LOOM_PERMS(LOOM_PERM_METADATA), .always_touches = true,
+            .properties = LOOM_CMD_NO_VALUE_READ | LOOM_CMD_NO_LOAD, CMD_SPLIT(KEYS, NUMBERS)),
+    CMD_DEF("type", run_type, 2, COMMAND_READ | COMMAND_FAST, "generic", "1.0.0", "key",
+            "Returns the type of a key's value, or none.", CMD_KEYS(1, 1, 1),
+            LOOM_PERMS(LOOM_PERM_METADATA), .properties = PEEKS),
     CMD_DEF("rename", run_rename, 3, COMMAND_WRITE, "generic", "1.0.0", "key newkey",
             "Renames a key, and overwrites any key with the new name.", CMD_KEYS(1, 2, 1),
-            LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_WRITE), NO_UNDO),
+            LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_WRITE), NO_UNDO,
+            .properties = PROPERTY_MOVES),
     CMD_DEF("renamenx", run_renamenx, 3, COMMAND_WRITE | COMMAND_FAST, "generic", "1.0.0",
             "key newkey", "Renames a key, unless a key with the new name exists.",
-            CMD_KEYS(1, 2, 1), LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_WRITE), NO_UNDO),
+            CMD_KEYS(1, 2, 1), LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_WRITE), NO_UNDO,
+            .properties = PROPERTY_MOVES),
     CMD_DEF("copy", run_copy, -3, COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS, "generic",
             "6.2.0", "source destination [DB destination-db] [REPLACE]",
             "Copies a value and its expiry to another key.", CMD_KEYS(1, 2, 1),
-            LOOM_PERMS_BY_KEY(LOOM_PERM_READ, LOOM_PERM_WRITE), .shape = SHAPE_DB_OPTION, NO_UNDO),
+            LOOM_PERMS_BY_KEY(LOOM_PERM_READ, LOOM_PERM_WRITE), .shape = SHAPE_DB_OPTION, NO_UNDO,
+            .options = copy_options),
     CMD_DEF("move", run_move, 3, COMMAND_WRITE | COMMAND_FAST, "generic", "1.0.0", "key db",
             "Moves a key to another database, unless it already exists there.", CMD_KEYS(1, 1, 1),
-            .shape = SHAPE_TARGET_DB, NO_UNDO),
+            .shape = SHAPE_TARGET_DB, NO_UNDO, .properties = PROPERTY_MOVES),
     CMD_DEF("select", run_select, 2, COMMAND_FAST | COMMAND_LOADING, "connection", "1.0.0", "index",
             "Selects this connection's database, from 0 to 15.", .shape = SHAPE_CHOOSES_DB),
     CMD_DEF("swapdb", run_swapdb, 3, COMMAND_WRITE | COMMAND_FAST | COMMAND_ALL_KEYS, "server",
@@ -375,9 +386,11 @@ const struct command keyspace_key_commands[] = {
             .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_TWO_DBS, NO_UNDO),
     CMD_DEF("flushdb", run_flushdb, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
             "[ASYNC | SYNC]", "Deletes all keys of the selected database.",
-            .acl.categories = LOOM_CATEGORY_DANGEROUS, NO_UNDO),
+            .acl.categories = LOOM_CATEGORY_DANGEROUS, NO_UNDO, .properties = DELETES,
+            CMD_SPLIT(ALL_GROUPS, OK)),
     CMD_DEF("flushall", run_flushall, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
             "[ASYNC | SYNC]", "Deletes all keys of all databases.",
-            .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_ALL_DBS, NO_UNDO),
+            .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_ALL_DBS, NO_UNDO,
+            .properties = DELETES, CMD_SPLIT(ALL_GROUPS, OK)),
     {.name = NULL},
 };

@@ -2,6 +2,7 @@
 #include "core/base/log.h"
 #include "core/command/call.h"
 #include "core/store/restore.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/keyspace/keyspace.h"
 
 /* Eviction resumes this long after the last BEGIN, because the client may have been killed. */
@@ -77,6 +78,7 @@ const struct command keyspace_restoring_commands[] = {
         COMMAND_WRITE | COMMAND_ALL_KEYS | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT, "server", "1.0.0",
         "BEGIN | END | OFF",
         "Suspends eviction for 30 seconds, resumes it, or ends the protection of restored keys.",
-        .shape = SHAPE_ALL_DBS, .acl.categories = LOOM_CATEGORY_DANGEROUS),
+        .shape = SHAPE_ALL_DBS, .acl.categories = LOOM_CATEGORY_DANGEROUS,
+        CMD_SPLIT(ALL_GROUPS, OK)),
     {.name = NULL},
 };

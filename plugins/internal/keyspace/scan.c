@@ -25,6 +25,7 @@
 #include "core/store/types.h"
 #include "plugins/common/glob.h"
 #include "plugins/internal/common/command_helpers.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/common/script_scope.h"
 #include "plugins/internal/keyspace/keyspace.h"
 
@@ -414,20 +415,27 @@ static void run_evicted(struct call *call)
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
+static const struct loom_command_option scan_options[] = {
+    {"match", 1, ARG_MATCHES_KEYS}, {"count", 1, 0}, {"type", 1, 0}, {0}};
+
 const struct command keyspace_scan_commands[] = {
     CMD_DEF("scan", run_scan, -2, COMMAND_READ | COMMAND_OWN_LOCKS, "generic", "2.8.0",
             "cursor [MATCH pattern] [COUNT count] [TYPE type]",
-            "Iterates over the keys incrementally, without blocking the node."),
+            "Iterates over the keys incrementally, without blocking the node.",
+            .options = scan_options, CMD_SPLIT(CURSOR, SAME)),
     CMD_DEF("keys", run_keys, 2, COMMAND_READ | COMMAND_OWN_LOCKS, "generic", "1.0.0", "pattern",
             "Returns all keys that match a pattern. Prefer SCAN on a large database.",
-            .acl.categories = LOOM_CATEGORY_DANGEROUS),
+            .acl.categories = LOOM_CATEGORY_DANGEROUS, .properties = PROPERTY_MATCHES_KEYS,
+            CMD_SPLIT(GROUPS, LISTS)),
     CMD_DEF("randomkey", run_randomkey, 1, COMMAND_READ | COMMAND_OWN_LOCKS, "generic", "1.0.0", "",
-            "Returns a random key."),
+            "Returns a random key.", CMD_SPLIT(GROUPS, ANY)),
     CMD_DEF("dbsize", run_dbsize, 1, COMMAND_READ | COMMAND_FAST | COMMAND_OWN_LOCKS, "server",
-            "1.0.0", "", "Returns the number of keys in the selected database."),
+            "1.0.0", "", "Returns the number of keys in the selected database.",
+            CMD_SPLIT(GROUPS, NUMBERS)),
     CMD_DEF("loom.evicted", run_evicted, 1,
             COMMAND_READ | COMMAND_FAST | COMMAND_OWN_LOCKS | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
             "server", "1.0.0", "",
-            "Returns the number of evicted keys like INFO, but for all Raft groups of a cluster."),
+            "Returns the number of evicted keys like INFO, but for all Raft groups of a cluster.",
+            CMD_SPLIT(GROUPS, NUMBERS)),
     {.name = NULL},
 };

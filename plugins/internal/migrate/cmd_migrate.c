@@ -7,6 +7,7 @@
 #include "core/command/arguments.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/conn_requests.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/migrate/migration.h"
 
 #define MIGRATIONS_MAX 16u
@@ -182,6 +183,14 @@ out:
     migrator_free(g);
 }
 
+static const struct loom_command_option migrate_options[] = {
+    {"copy", 0, 0},
+    {"replace", 0, 0},
+    {"auth", 1, 0},
+    {"auth2", 2, 0},
+    {"keys", LOOM_ANY_ARGC, ARG_KEYS_FOLLOW},
+    {0}};
+
 const struct command migrate_commands[] = {
     CMD_DEF("migrate", run_migrate, -6,
             COMMAND_ADMIN | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT | COMMAND_NO_SLOWLOG, "generic",
@@ -190,6 +199,6 @@ const struct command migrate_commands[] = {
             "AUTH2 username password] [KEYS key [key ...]]",
             "Moves keys to another server. Only the calling client waits for the transfer.",
             .acl.categories = LOOM_CATEGORY_WRITE, .excluded_categories = LOOM_CATEGORY_ADMIN,
-            .shape = SHAPE_KEYS_OPTION),
+            .shape = SHAPE_KEYS_OPTION, .options = migrate_options),
     CMD_END,
 };

@@ -203,8 +203,7 @@ static bool refuse_exec(struct call *call, const char *error)
 {
     struct session *s = call->session;
 
-    if (!session_in_multi(s) || session_watched(s) > 0 || strcmp(call->command->name, "exec") != 0)
-        return false;
+    if (!call_ends_multi(call) || session_watched(s) > 0) return false;
     reply_error(call->reply, "EXECABORT Transaction discarded because of: %s", error);
     transaction_free(s);
     return true;

@@ -10,6 +10,7 @@
 #include "core/store/pool.h"
 #include "plugins/common/glob.h"
 #include "plugins/common/rdb.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/scripting/functions.h"
 #include "plugins/internal/scripting/scripting.h"
 
@@ -396,21 +397,22 @@ static int function_stats_on_arrival(struct call *call, struct normalized *n)
 
 static const struct command function_subcommands[] = {
     SUBCOMMAND("delete", run_function_delete, 3, WRITES, "library-name",
-               "Deletes a library and its functions."),
+               "Deletes a library and its functions.", CMD_SPLIT(ALL_GROUPS, OK)),
     SUBCOMMAND("dump", run_function_dump, 2, READS, "",
                "Returns all libraries, serialized in Redis' format.",
                .excluded_categories = LOOM_CATEGORY_READ),
-    SUBCOMMAND("flush", run_function_flush, -2, WRITES, "[ASYNC | SYNC]", "Deletes all libraries."),
+    SUBCOMMAND("flush", run_function_flush, -2, WRITES, "[ASYNC | SYNC]", "Deletes all libraries.",
+               CMD_SPLIT(ALL_GROUPS, OK)),
     SUBCOMMAND("kill", busy_kill, 2, NODE_LOCAL, "",
                "Stops a running function on any node, and rolls back its writes."),
     SUBCOMMAND(
         "list", run_function_list, -2, READS, "[LIBRARYNAME library-name-pattern] [WITHCODE]",
         "Describes libraries and their functions.", .excluded_categories = LOOM_CATEGORY_READ),
     SUBCOMMAND("load", run_function_load, -3, WRITES | COMMAND_GROWS, "[REPLACE] function-code",
-               "Loads a library of functions on every node."),
+               "Loads a library of functions on every node.", CMD_SPLIT(ALL_GROUPS, SAME)),
     SUBCOMMAND("restore", run_function_restore, -3, WRITES | COMMAND_GROWS,
                "serialized-value [FLUSH | APPEND | REPLACE]",
-               "Restores libraries from the output of FUNCTION DUMP."),
+               "Restores libraries from the output of FUNCTION DUMP.", CMD_SPLIT(ALL_GROUPS, OK)),
     SUBCOMMAND("stats", run_function_stats, 2, READS | COMMAND_LOADING | COMMAND_NORMALIZED, "",
                "Returns the running function and the numbers of libraries and functions.",
                .normalize = function_stats_on_arrival, .excluded_categories = LOOM_CATEGORY_READ),

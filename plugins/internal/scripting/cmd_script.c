@@ -1,5 +1,6 @@
 /* This file implements SCRIPT, which manages the replicated script cache. */
 #include "core/server/cmd_defs.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/scripting/scripting.h"
 
 static void script_reply_unknown(struct call *call)
@@ -111,14 +112,16 @@ static void run_flush(struct call *call)
 
 static const struct command script_subcommands[] = {
     SUBCOMMAND("script|exists", run_exists, -3, COMMAND_READ, "2.6.0", "sha1 [sha1 ...]",
-               "Checks which of the given scripts are in the script cache."),
+               "Checks which of the given scripts are in the script cache.",
+               CMD_SPLIT(ALL_GROUPS, EVERY)),
     SUBCOMMAND("script|flush", run_flush, -2, COMMAND_WRITE | COMMAND_NORMALIZED, "2.6.0",
                "[ASYNC | SYNC]", "Removes all scripts from the script cache on every node.",
-               .normalize = script_flush_on_arrival),
+               .normalize = script_flush_on_arrival, CMD_SPLIT(ALL_GROUPS, OK)),
     CMD_DEF("script|kill", busy_kill, 2, COMMAND_LOADING | COMMAND_NO_SCRIPT, "scripting", "2.6.0",
             "", "Stops a running script on any node, and rolls back its writes."),
     SUBCOMMAND("script|load", run_load, 3, COMMAND_WRITE, "2.6.0", "script",
-               "Adds a script to the script cache on every node and returns its SHA-1."),
+               "Adds a script to the script cache on every node and returns its SHA-1.",
+               CMD_SPLIT(ALL_GROUPS, SAME)),
     SUBCOMMAND("script|show", run_show, 3, COMMAND_READ, "8.0.0", "sha1",
                "Returns the source code of a cached script."),
     CMD_DEF("script|help", cmd_help, 2, COMMAND_LOADING | COMMAND_NO_SCRIPT, "scripting", "5.0.0",

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/store/logged.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/scripting/script.h"
 
 static bool covers_all(const struct call *call)
@@ -103,13 +104,12 @@ static const char *partial_error(struct script_run *run, const struct call *call
 /* pattern_of() returns the pattern of KEYS or SCAN, or an empty slice. */
 static struct loom_slice pattern_of(const struct call *call)
 {
-    struct loom_slice pattern = {0};
+    uint32_t at =
+        call->command->properties & PROPERTY_MATCHES_KEYS
+            ? 1
+            : command_option_value(call->command, call->argc, call->argv, ARG_MATCHES_KEYS);
 
-    if (strcmp(call->command->name, "keys") == 0) return call->argv[1];
-    if (strcmp(call->command->name, "scan") != 0) return pattern;
-    for (uint32_t i = 2; i + 1 < call->argc; i += 2)
-        if (slice_is(call->argv[i], "match")) pattern = call->argv[i + 1];
-    return pattern;
+    return at != 0 ? call->argv[at] : (struct loom_slice){0};
 }
 
 /* has_literal_tag() returns true if all keys that match a pattern have the pattern's hash tag. */

@@ -12,6 +12,7 @@
 #include "plugins/command/common/rdb_value.h"
 #include "plugins/common/array_sort.h"
 #include "plugins/common/rdb.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/common/script_scope.h"
 #include "plugins/internal/sort/sort.h"
 
@@ -60,18 +61,27 @@ struct sort {
 
 /* ---- options --------------------------------------------------------------------------------- */
 
+static const struct loom_command_option sort_options[] = {
+    {"by", 1, ARG_READS_PATTERN | ARG_NEEDS_STAR},
+    {"get", 1, ARG_READS_PATTERN},
+    {"limit", 2, 0},
+    {"store", 1, ARG_STORES_KEY},
+    {"asc", 0, 0},
+    {"desc", 0, 0},
+    {"alpha", 0, 0},
+    {0}};
+
 /* sort_option_width() returns the number of arguments that the option at index i takes, including
  * its name. It returns 0 for an invalid option. */
 static uint32_t sort_option_width(const struct call *call, uint32_t i)
 {
-    struct loom_slice word = call->argv[i];
-    uint32_t width = 0;
+    const struct loom_command_option *option = sort_options;
 
-    if (slice_is(word, "asc") || slice_is(word, "desc") || slice_is(word, "alpha")) width = 1;
-    else if (slice_is(word, "by") || slice_is(word, "get")) width = 2;
-    else if (slice_is(word, "store") && (call->command->flags & COMMAND_WRITE)) width = 2;
-    else if (slice_is(word, "limit")) width = 3;
-    return width <= call->argc - i ? width : 0;
+    while (option->name != NULL && !slice_is(call->argv[i], option->name)) option++;
+    if (option->name == NULL || option->n_values >= call->argc - i) return 0;
+    return (option->flags & ARG_STORES_KEY) && !(call->command->flags & COMMAND_WRITE)
+               ? 0
+               : 1 + option->n_values;
 }
 
 static bool sort_parse(struct call *call, struct sort *s)
@@ -453,11 +463,13 @@ const struct command sort_commands[] = {
             CMD_KEYS(1, -1, 1), .key_groups = sort_keys,
             .acl.categories = LOOM_CATEGORY_DANGEROUS | LOOM_CATEGORY_LIST | LOOM_CATEGORY_SET |
                               LOOM_CATEGORY_SORTEDSET,
-            .excluded_categories = LOOM_CATEGORY_KEYSPACE, .shape = SHAPE_KEY_PATTERNS),
+            .excluded_categories = LOOM_CATEGORY_KEYSPACE, .shape = SHAPE_KEY_PATTERNS,
+            .options = sort_options),
     CMD_DEF("sort_ro", run_sort, -2, COMMAND_READ | LIKE_A_SCRIPT, "generic", "7.0.0", SYNTAX,
             "Returns the sorted elements of a list, set or sorted set.", CMD_KEYS(1, 1, 1),
             .acl.categories = LOOM_CATEGORY_DANGEROUS | LOOM_CATEGORY_LIST | LOOM_CATEGORY_SET |
                               LOOM_CATEGORY_SORTEDSET,
-            .excluded_categories = LOOM_CATEGORY_KEYSPACE, .shape = SHAPE_KEY_PATTERNS),
+            .excluded_categories = LOOM_CATEGORY_KEYSPACE, .shape = SHAPE_KEY_PATTERNS,
+            .options = sort_options),
     {0},
 };

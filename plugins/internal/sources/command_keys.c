@@ -3,20 +3,10 @@
 
 #include <loomcache/command.h>
 
-#include "core/command/normalize.h"
 #include "core/protocol/reply_reader.h"
+#include "core/store/types.h"
+#include "plugins/internal/common/command_properties.h"
 
-/* These commands do not read the value, but depend on whether the row exists. */
-#define LOADING_COMMANDS "exists, type, restore"
-/* Any other command of a plugin may depend on that too, even if it has LOOM_CMD_NO_VALUE_READ. */
-#define OVERWRITING_COMMANDS "set, setex, psetex, mset, msetex"
-/* These commands move what the cache holds to another server. */
-#define COPYING_COMMANDS "dump, migrate"
-#define EXPIRING_COMMANDS "expire, pexpire, expireat, pexpireat, persist, getex"
-#define HAS_OPTIONS (1u << 15) /* The options of the command decide about further bits. */
-
-void (*unwrapped_runs[COMMAND_SLOTS])(struct call *call);
-static uint16_t uses_by_command[COMMAND_SLOTS];
 static const struct loom_type *hash_type;
 
 static uint32_t classify_type(const struct command *c)
@@ -26,90 +16,59 @@ static uint32_t classify_type(const struct command *c)
     return c->api_def != NULL && !command_is_of_type(c) ? KEY_IS_STRING : 0;
 }
 
-static uint32_t classify_write(const struct command *c, bool reads_value)
+/* needs_row() returns true if the result of a call depends on the row. A blocking command waits for
+ * a write instead. */
+static bool needs_row(const struct command *c, uint32_t options)
 {
-    if (option_lists_word("del, unlink", c->name)) return KEY_DELETES | KEY_DELETES_ALWAYS;
-    if (option_lists_word("getdel, delex, delifeq", c->name)) return KEY_DELETES;
-    if (option_lists_word(EXPIRING_COMMANDS, c->name)) return KEY_EXPIRES;
-    if (option_lists_word("setex, psetex", c->name)) return KEY_STORES | KEY_STORES_EXPIRY;
-    if (option_lists_word("mset, msetnx", c->name)) return KEY_STORES | KEY_KEEPS_EXPIRY;
-    if (option_lists_word("set, msetex, increx", c->name))
-        return KEY_STORES | KEY_KEEPS_EXPIRY | HAS_OPTIONS;
-    if (option_lists_word("rename, renamenx, move", c->name)) return KEY_STORES | KEY_MOVES;
-    if (option_lists_word("restore, loom.restore", c->name))
-        return KEY_STORES | KEY_RESTORES | HAS_OPTIONS;
-    return reads_value || (c->flags & COMMAND_GROWS) ? KEY_STORES : 0;
+    if (options & (LOOM_ARG_READS_VALUE | LOOM_ARG_TESTS_KEY)) return true;
+    return !(c->properties & LOOM_CMD_NO_LOAD) && !(options & ARG_REPLACES_KEY) &&
+           !(c->flags & COMMAND_BLOCKS);
 }
 
-static uint32_t classify_uses(const struct command *c)
+static uint32_t classify_write(const struct command *c, uint32_t options)
 {
-    uint32_t uses = classify_type(c);
-    bool reads_value = !(c->flags & (COMMAND_BLOCKS | COMMAND_OWN_LOCKS | COMMAND_BLIND)) &&
-                       !option_lists_word(COPYING_COMMANDS, c->name);
+    if (c->properties & LOOM_CMD_DELETES)
+        return needs_row(c, options) ? KEY_DELETES : KEY_DELETES | KEY_DELETES_ALWAYS;
+    if (c->properties & LOOM_CMD_EXPIRY_ONLY) return KEY_EXPIRES;
+    bool sets_expiry = (c->properties & LOOM_CMD_SETS_EXPIRY) || (options & LOOM_ARG_SETS_EXPIRY);
 
-    if (c->first_key == 0 || !(c->flags & COMMAND_ROUTED) || (c->flags & COMMAND_SUBCOMMANDS) ||
-        strcmp(c->name, "loom.unwait") == 0)
-        return uses & KEY_IS_OTHER;
-    if (uses & (KEY_IS_HASH | KEY_IS_OTHER))
-        return uses | (c->flags & COMMAND_WRITE ? KEY_WRITES : uses == KEY_IS_HASH ? KEY_LOADS : 0);
-    if (uses == KEY_IS_STRING) reads_value |= !option_lists_word(OVERWRITING_COMMANDS, c->name);
-    if (reads_value || option_lists_word(LOADING_COMMANDS, c->name)) uses |= KEY_LOADS;
-    return c->flags & COMMAND_WRITE ? uses | KEY_WRITES | classify_write(c, reads_value) : uses;
+    return sets_expiry ? KEY_STORES | KEY_STORES_EXPIRY : KEY_STORES;
 }
 
-void key_uses_init(void)
-{
-    const struct command *hset = command_find(slice_of_text("hset"));
-
-    hash_type = hset != NULL ? hset->type : NULL;
-    for (size_t i = 0; i < command_stats_count(); i++) {
-        const struct command *c = command_stats_at(i);
-
-        unwrapped_runs[command_slot(c)] = c->run;
-        if (command_is_guarded(c)) uses_by_command[command_slot(c)] = (uint16_t)classify_uses(c);
-    }
-}
+void key_uses_init(void) { hash_type = types_find(slice_of_text("hash")); }
 
 const struct loom_type *key_uses_hash_type(void) { return hash_type; }
 
 uint32_t key_uses_of(const struct command *command, uint32_t argc, const struct loom_slice *argv)
 {
-    uint32_t uses = uses_by_command[command_slot(command)];
-    struct key_positions keys;
-
     if (command->shape == SHAPE_WRAPPER) {
         const struct command *inner = command_resolve(argc - 2, argv + 2);
 
         return inner != NULL && inner != command ? key_uses_of(inner, argc - 2, argv + 2) : 0;
     }
-    if (!(uses & HAS_OPTIONS) || !command_key_positions(command, argc, argv, &keys) || keys.n == 0)
-        return uses;
-    bool has_value = strcmp(command->name, "increx") != 0;
+    /* The subcommands of internal plugins, such as OBJECT FREQ, only describe what is cached. */
+    if (command->first_key == 0 || !(command->flags & COMMAND_ROUTED) ||
+        (command->flags & (COMMAND_SUBCOMMANDS | COMMAND_INTERNAL)) ||
+        !command_is_wrappable(command))
+        return 0;
+    uint32_t uses = classify_type(command) | (command->flags & COMMAND_WRITE ? KEY_WRITES : 0);
+    uint32_t options = command_option_flags(command, argc, argv);
 
-    for (uint32_t i = key_positions_at(&keys, keys.n - 1) + 1 + has_value; i < argc; i++) {
-        const struct loom_slice word = argv[i];
-
-        if (slice_is(word, "replace") && (uses & KEY_RESTORES)) uses &= ~(uint32_t)KEY_LOADS;
-        if (slice_is(word, "nx") || slice_is(word, "xx") || slice_is(word, "get"))
-            uses |= KEY_LOADS;
-        if (slice_is(word, "ex") || slice_is(word, "px") || slice_is(word, "exat") ||
-            slice_is(word, "pxat"))
-            uses |= KEY_STORES_EXPIRY;
-        if (!normalize_is_comparison(word)) continue;
-        uses |= KEY_LOADS;
-        i++;
-    }
-    return uses;
+    if (uses & (KEY_IS_HASH | KEY_IS_OTHER)) return uses == KEY_IS_HASH ? uses | KEY_LOADS : uses;
+    if (needs_row(command, options)) uses |= KEY_LOADS;
+    return uses & KEY_WRITES ? uses | classify_write(command, options) : uses;
 }
 
 uint8_t command_other_db(const struct call *call)
 {
-    uint64_t db = STORE_DBS;
+    const struct command *c = call->command;
+    uint32_t at = c->shape == SHAPE_TARGET_DB ? 2 : 0;
+    uint64_t db;
 
-    if (call->command->shape == SHAPE_TARGET_DB) bytes_to_u64(call->argv[2], &db);
-    for (uint32_t i = 4; call->command->shape == SHAPE_DB_OPTION && i < call->argc; i++)
-        if (slice_is(call->argv[i - 1], "db")) bytes_to_u64(call->argv[i], &db);
-    return db < STORE_DBS ? (uint8_t)db : call->session->db;
+    if (c->shape == SHAPE_DB_OPTION)
+        at = command_option_value(c, call->argc, call->argv, ARG_NAMES_DB);
+    return at != 0 && bytes_to_u64(call->argv[at], &db) && db < STORE_DBS ? (uint8_t)db
+                                                                          : call->session->db;
 }
 
 bool key_is_only_read(const struct call *call, uint32_t i)

@@ -16,18 +16,14 @@ enum key_use {
     KEY_DELETES = 1 << 4,        /* It deletes the key on purpose, unlike EXPIRE or RENAME. */
     KEY_EXPIRES = 1 << 5,        /* It changes only the expiry time. */
     KEY_STORES_EXPIRY = 1 << 6,  /* It stores a value together with an expiry time. */
-    KEY_RESTORES = 1 << 7,       /* It stores a copy that was made earlier. */
-    KEY_MOVES = 1 << 8,          /* It may move the value to another key or database. */
-    KEY_KEEPS_EXPIRY = 1 << 9,   /* It sets no expiry time, unless it has KEY_STORES_EXPIRY. */
     /* The command is for one type. A command with none of these bits takes keys of any type. */
-    KEY_IS_STRING = 1 << 10,
-    KEY_IS_HASH = 1 << 11,
-    KEY_IS_OTHER = 1 << 12
+    KEY_IS_STRING = 1 << 7,
+    KEY_IS_HASH = 1 << 8,
+    KEY_IS_OTHER = 1 << 9
 };
 #define KEY_HAS_TYPE (KEY_IS_STRING | KEY_IS_HASH | KEY_IS_OTHER)
 
-/* key_uses_init() classifies all commands that are registered so far, and notes their functions.
- * [init] */
+/* key_uses_init() finds the data types that a source can have. [init] */
 void key_uses_init(void);
 /* key_uses_of() returns bits of enum key_use for a validated command. */
 uint32_t key_uses_of(const struct command *command, uint32_t argc, const struct loom_slice *argv);
@@ -50,26 +46,7 @@ struct source_key {
 void source_keys_each(const struct call *call, const struct transaction *t,
                       void (*each)(void *arg, const struct source_key *key), void *arg);
 
-/* command_slot() numbers the commands and subcommands. A new command changes no number. */
-#define COMMAND_SLOTS (2 * COMMANDS_MAX)
-static inline size_t command_slot(const struct command *c)
-{
-    size_t i = command_stats_index(c), n_commands = command_count();
-
-    return i < n_commands ? i : COMMANDS_MAX + (i - n_commands);
-}
-/* The host's own subcommands, such as OBJECT ENCODING, only describe what is cached. */
-static inline bool command_is_guarded(const struct command *c)
-{
-    return c->api_def != NULL || strchr(c->name, '|') == NULL;
-}
-
-/* These are the functions that the commands had before they were wrapped, by command_slot(). */
-extern void (*unwrapped_runs[COMMAND_SLOTS])(struct call *call);
-static inline void run_unwrapped(struct call *call)
-{
-    unwrapped_runs[command_slot(call->command)](call);
-}
+static inline void run_unwrapped(struct call *call) { call->command->own_run(call); }
 /* run_on_key() runs a single-key command of a data type as a step of `outer`, without keyspace
  * events. The key's partition is locked. If ret_n is not NULL, it receives an integer reply.
  * Errors: LOOM_E_UNSUPPORTED if the command is disabled, LOOM_E_NOSPACE, or else LOOM_E_INVALID. */

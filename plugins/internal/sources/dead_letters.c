@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "core/base/mem.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/sources/backlog.h"
 #include "plugins/internal/sources/cached.h"
 #include "plugins/internal/sources/cmd_source.h"
@@ -149,19 +150,20 @@ static void run_abandon(struct call *call)
 #define OPERATOR_ACL .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS
 
 const struct command sources_commands[] = {
-    CMD_DEF("loom.requeue", run_requeue, -3, OPERATOR | COMMAND_BLIND, "server", "1.0.0",
-            "record version [value]",
+    CMD_DEF("loom.requeue", run_requeue, -3, OPERATOR, "server", "1.0.0", "record version [value]",
             "Makes a dead letter of a source a pending write again, for loomctl source retry.",
-            CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL),
+            CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL,
+            .properties = LOOM_CMD_NO_VALUE_READ | LOOM_CMD_NO_LOAD),
     CMD_DEF("loom.queued", run_queued, 2, COMMAND_READ | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
             "server", "1.0.0", "record",
             "Returns the version of a source's pending write, or 0, for loomctl source retry.",
             CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_READ), OPERATOR_ACL),
-    CMD_DEF("loom.discard", run_discard_letters, -3, OPERATOR | COMMAND_BLIND, "server", "1.0.0",
-            "key id [id ...]", "Removes dead letters of sources, for loomctl source discard.",
-            CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL),
+    CMD_DEF("loom.discard", run_discard_letters, -3, OPERATOR, "server", "1.0.0", "key id [id ...]",
+            "Removes dead letters of sources, for loomctl source discard.", CMD_KEYS(1, 1, 1),
+            LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL,
+            .properties = LOOM_CMD_NO_VALUE_READ | LOOM_CMD_NO_LOAD),
     CMD_DEF("loom.abandon", run_abandon, 1, OPERATOR | COMMAND_ALL_KEYS, "server", "1.0.0", "",
             "Removes the pending writes of sources whose section is missing or cannot write.",
-            .shape = SHAPE_ALL_DBS, OPERATOR_ACL),
+            .shape = SHAPE_ALL_DBS, OPERATOR_ACL, CMD_SPLIT(ALL_GROUPS, NUMBERS)),
     {.name = NULL},
 };

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "core/command/call.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/sources/cached.h"
 #include "plugins/internal/sources/claims.h"
 #include "plugins/internal/sources/command_keys.h"
@@ -14,8 +15,6 @@
 #define NOT_CACHED                                                                                 \
     "TRYAGAIN a key of source %s is not cached, and a running script or transaction cannot wait "  \
     "for it. A script must declare the key in KEYS, and neither may read a key that it has removed"
-
-static bool (*unwrapped_transaction_run)(struct call *exec, struct transaction *t);
 
 static bool is_nested(const struct call *call) { return call->locked || call->is_from_script; }
 
@@ -111,7 +110,7 @@ static bool guard_transaction(struct call *exec, struct transaction *t)
         return false;
     }
     if (!has_declared_keys(exec, t)) return false;
-    bool is_unit = guarded_unit_begin(&unit, exec), has_run = unwrapped_transaction_run(exec, t);
+    bool is_unit = guarded_unit_begin(&unit, exec), has_run = transaction_run_unwrapped(exec, t);
 
     return (!is_unit || guarded_unit_end(&unit)) && has_run;
 }
@@ -138,11 +137,13 @@ static void guard_publish(struct call *call)
 /* expires_later() returns true for EXPIRE and similar commands, unless they only invalidate. */
 static bool expires_later(const struct call *call)
 {
-    const char *name = call->command->name;
-    int64_t time, now = (int64_t)(*name == 'p' ? call->now_ms : call->now_ms / 1000);
+    const uint32_t properties = call->command->properties;
+    const uint64_t now = properties & LOOM_CMD_UNIXTIME_MS  ? call->now_ms
+                         : properties & LOOM_CMD_UNIXTIME_S ? call->now_ms / 1000
+                                                            : 0;
+    int64_t time;
 
-    return call->argc > 2 && bytes_to_i64(call->argv[2], &time) &&
-           time > (strstr(name, "expireat") != NULL ? now : 0);
+    return call->argc > 2 && bytes_to_i64(call->argv[2], &time) && time > (int64_t)now;
 }
 
 /* admit_key() writes an error and returns false unless the command suits key i, whose entry is
@@ -167,7 +168,7 @@ static bool admit_key(struct call *call, const struct source *source, uint32_t i
                      "ERR source %s cannot write hashes. Change the row in the database, and "
                      "delete the key",
                      source->name);
-    else if (writes && source_writes(source) && (uses & KEY_RESTORES))
+    else if (writes && source_writes(source) && (call->command->properties & PROPERTY_RESTORES))
         guard_refuse(call, source,
                      "ERR source %s does not restore keys, because an old copy would replace the "
                      "row. Use SET",
@@ -220,9 +221,10 @@ static void guard_sort(struct call *call)
 
     if (reserve_refuses(call, true)) return;
     source_keys_each(call, NULL, note_source, &source);
-    for (uint32_t i = 3; i < call->argc; i++)
-        reads_source |= (slice_is(call->argv[i - 1], "by") || slice_is(call->argv[i - 1], "get")) &&
-                        may_name_source(call->argv[i], call->session->db);
+    for (struct option_cursor at = {0};
+         command_next_option(call->command, call->argc, call->argv, &at);)
+        reads_source |= (at.option->flags & ARG_READS_PATTERN) && at.value < call->argc &&
+                        may_name_source(call->argv[at.value], call->session->db);
     if (source != NULL) guard_refuse(call, source, GUARD_WRONGTYPE, GUARD_TYPE_OF(source));
     else if (reads_source)
         call_error(call, "the patterns of SORT cannot load the keys of a source. Use MGET");
@@ -235,7 +237,8 @@ static bool replaces_pending_write(struct call *call)
     struct pending_write write;
     struct value_view view;
 
-    if (call->session->db != sources.state_db || strcmp(call->command->name, "loom.restore") != 0 ||
+    if (call->session->db != sources.state_db ||
+        !(call->command->properties & PROPERTY_RESTORES_BACKUP) ||
         state_kind_of(name_of_key(call->keys)) != STATE_PENDING)
         return false;
     int found = pending_write_get(call->keys, &write, &view);
@@ -383,37 +386,33 @@ static bool has_data_keys(const struct command *c)
            (c->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_SCRIPT));
 }
 
+static bool refuses_keys; /* All partition locks together protect this variable. */
+
+static void select_guard(const struct command *c, void (**run)(struct call *call))
+{
+    bool has_two_dbs = c->shape == SHAPE_TARGET_DB || c->shape == SHAPE_DB_OPTION;
+
+    if (c->flags & COMMAND_INTERNAL) return;
+    if (command_is_flush(c)) *run = guard_flush;
+    else if (c->shape == SHAPE_TWO_DBS) *run = guard_swap;
+    else if (c->shape == SHAPE_CHOOSES_DB ||
+             (c->first_key == 0 && (c->flags & COMMAND_READ) && (c->flags & COMMAND_OWN_LOCKS)))
+        *run = guard_database;
+    else if (sources.n == 0) {
+        if (has_data_keys(c) && (refuses_keys || has_two_dbs)) *run = guard_refusals;
+    } else if (c->shape == SHAPE_KEY_PATTERNS) *run = guard_sort;
+    else if (has_data_keys(c)) *run = c->flags & COMMAND_SCRIPT ? guard_script : guard_keys;
+    else if (c->flags & COMMAND_PUBLISHES) *run = guard_publish;
+}
+
 void guard_set_refusing(bool is_refusing)
 {
-    for (size_t i = 0; sources.n == 0 && i < command_stats_count(); i++) {
-        const struct command *c = command_stats_at(i);
-        bool has_two_dbs = c->shape == SHAPE_TARGET_DB || c->shape == SHAPE_DB_OPTION;
-
-        if (has_data_keys(c) && command_is_guarded(c))
-            command_set_run(c, is_refusing || has_two_dbs ? guard_refusals
-                                                          : unwrapped_runs[command_slot(c)]);
-    }
+    refuses_keys = is_refusing;
+    command_wrap_all();
 }
 
 void guard_wrap_commands(void)
 {
-    guard_set_refusing(false);
-    for (size_t i = 0; i < command_stats_count(); i++) {
-        const struct command *c = command_stats_at(i);
-
-        if (!command_is_guarded(c)) continue;
-        if (option_lists_word("flushdb, flushall", c->name)) command_set_run(c, guard_flush);
-        else if (c->shape == SHAPE_TWO_DBS) command_set_run(c, guard_swap);
-        else if (c->shape == SHAPE_CHOOSES_DB ||
-                 (c->first_key == 0 && (c->flags & COMMAND_READ) && (c->flags & COMMAND_OWN_LOCKS)))
-            command_set_run(c, guard_database);
-        else if (sources.n == 0) continue;
-        else if (c->shape == SHAPE_KEY_PATTERNS) command_set_run(c, guard_sort);
-        else if (has_data_keys(c))
-            command_set_run(c, c->flags & COMMAND_SCRIPT ? guard_script : guard_keys);
-        else if (c->flags & COMMAND_PUBLISHES) command_set_run(c, guard_publish);
-    }
-    if (sources.n == 0) return;
-    unwrapped_transaction_run = transaction_run;
-    transaction_run = guard_transaction;
+    command_wrapper = (struct command_wrapper){select_guard, sources.n ? guard_transaction : NULL};
+    command_wrap_all();
 }

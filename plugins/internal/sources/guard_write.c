@@ -2,8 +2,10 @@
  * guard.h). */
 #include <inttypes.h>
 
+#include "core/base/mem.h"
 #include "core/command/call.h"
 #include "core/store/pool.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/sources/backlog.h"
 #include "plugins/internal/sources/cached.h"
 #include "plugins/internal/sources/claims.h"
@@ -13,9 +15,9 @@
 struct guarded_write {
     struct call *call;
     uint32_t uses;
-    uint64_t old_expires_ms; /* The expiry time of the first key, if that belongs to a source. */
-    int rc;                  /* If this is not 0, the command is rolled back. */
-    struct source *source;   /* The source of the key that is being handled. */
+    uint64_t *old_expires_ms; /* The expiry time of each key that belongs to a source, or 0. */
+    int rc;                   /* If this is not 0, the command is rolled back. */
+    struct source *source;    /* The source of the key that is being handled. */
     char refusal[sizeof guarded_unit->refusal]; /* The error, or "" for the standard one for rc. */
 };
 
@@ -101,7 +103,7 @@ static void note_removal(struct guarded_write *w, const struct store_key *key)
 {
     if ((w->uses & (KEY_DELETES | KEY_DELETES_ALWAYS)) == KEY_DELETES) {
         if (w->source->settings.deletes_rows) add_pending_write(w, key, slice_of(NULL, 0));
-    } else if ((w->uses & (KEY_STORES | KEY_MOVES)) == KEY_STORES &&
+    } else if ((w->uses & KEY_STORES) && !(w->call->command->properties & PROPERTY_MOVES) &&
                partition_find(key, STORE_PEEK) == NULL) {
         REFUSE(w, "ERR this command would remove the key, but not its row in source %s. Use DEL",
                w->source->name);
@@ -141,11 +143,22 @@ static void finish_missing_key(struct guarded_write *w, const struct store_key *
                    (struct cached_row){.current_ms = key->partition->now_ms});
 }
 
-static void finish_key(struct guarded_write *w, const struct store_key *key, bool has_changed)
+/* check_expiry() refuses a new expiry time. RENAME and COPY pass on that of their first key. */
+static void check_expiry(struct guarded_write *w, uint32_t i)
 {
+    loom_entry *e = partition_find(&w->call->keys[i], STORE_PEEK);
+    uint64_t expires_ms = e != NULL && cached_has_type(w->source, e) ? loom_entry_expires_ms(e) : 0;
+
+    if (source_writes(w->source) && expires_ms != 0 && expires_ms != w->old_expires_ms[i] &&
+        expires_ms != w->old_expires_ms[0])
+        REFUSE(w, GUARD_NO_EXPIRY, w->source->name);
+}
+
+static void finish_key(struct guarded_write *w, uint32_t i, bool has_changed)
+{
+    const struct store_key *key = &w->call->keys[i];
     const struct source *source = w->source;
     loom_entry *e = partition_find(key, STORE_PEEK);
-    uint64_t expires_ms = e != NULL ? loom_entry_expires_ms(e) : 0;
 
     /* A command that has seen the row and changed nothing leaves the mark valid. */
     if (!has_changed && (e != NULL || (w->uses & KEY_LOADS))) return;
@@ -154,11 +167,8 @@ static void finish_key(struct guarded_write *w, const struct store_key *key, boo
         finish_missing_key(w, key);
     } else if (!cached_has_type(source, e)) {
         if (!(w->uses & KEY_EXPIRES)) REFUSE(w, GUARD_WRONGTYPE, GUARD_TYPE_OF(source));
-    } else if (source_writes(source) && !(w->uses & KEY_KEEPS_EXPIRY) && expires_ms != 0 &&
-               expires_ms != w->old_expires_ms) {
-        REFUSE(w, GUARD_NO_EXPIRY, source->name);
     } else {
-        w->rc = w->uses & KEY_EXPIRES ? cached_note_expiry(source, key, e, w->old_expires_ms)
+        w->rc = w->uses & KEY_EXPIRES ? cached_note_expiry(source, key, e, w->old_expires_ms[i])
                                       : cached_note_value(source, key, e);
     }
 }
@@ -180,6 +190,13 @@ static void run_without_evicting(struct call *call)
         call->keys[i].partition->borrows &= ~pool->bit;
 }
 
+/* select_written_key() returns true, and sets w->source, if key i may have changed in a source. */
+static bool select_written_key(struct guarded_write *w, uint32_t i)
+{
+    w->source = source_of(name_of_key(&w->call->keys[i]), w->call->session->db);
+    return w->source != NULL && !key_is_only_read(w->call, i);
+}
+
 static void finish_keys(struct guarded_write *w, const struct effects_savepoint *savepoint)
 {
     const struct call *call = w->call;
@@ -189,25 +206,36 @@ static void finish_keys(struct guarded_write *w, const struct effects_savepoint 
     struct effect_record record;
 
     while (w->rc == 0 && guard_next_effect(&offset, end, &record)) note_effect(w, &record);
-    for (uint32_t i = 0; i < call->n_keys && w->rc == 0; i++) {
-        struct source *source = source_of(name_of_key(&call->keys[i]), call->session->db);
+    /* finish_key() changes expiry times, and a key may occur twice, so all checks come first. */
+    for (uint32_t i = 0; i < call->n_keys && w->rc == 0; i++)
+        if (select_written_key(w, i)) check_expiry(w, i);
+    for (uint32_t i = 0; i < call->n_keys && w->rc == 0; i++)
+        if (select_written_key(w, i)) finish_key(w, i, has_changed);
+}
 
-        if (source == NULL || key_is_only_read(call, i)) continue;
-        w->source = source;
-        finish_key(w, &call->keys[i], has_changed);
-    }
+static uint64_t expiry_in_source(const struct call *call, const struct store_key *key)
+{
+    const loom_entry *e = source_of(name_of_key(key), call->session->db) != NULL
+                              ? partition_find(key, STORE_PEEK)
+                              : NULL;
+
+    return e != NULL ? loom_entry_expires_ms(e) : 0;
 }
 
 void guard_write(struct call *call, uint32_t uses)
 {
-    const loom_entry *first = source_of(name_of_key(call->keys), call->session->db) != NULL
-                                  ? partition_find(call->keys, STORE_PEEK)
-                                  : NULL;
-    struct guarded_write w = {call, uses, first != NULL ? loom_entry_expires_ms(first) : 0,
-                              .rc = 0};
+    uint64_t only_ms;
+    struct guarded_write w = {call, uses, &only_ms, .rc = 0};
     struct effects_savepoint savepoint;
     size_t before = call->reply->bytes;
 
+    if (call->n_keys > 1) w.old_expires_ms = mem_alloc(MEM_BUFFER, call->n_keys * sizeof only_ms);
+    if (w.old_expires_ms == NULL) {
+        call_failed(call, LOOM_E_NOMEM);
+        return;
+    }
+    for (uint32_t i = 0; i < call->n_keys; i++)
+        w.old_expires_ms[i] = expiry_in_source(call, &call->keys[i]);
     effects_begin(&savepoint, &call->executor->effects, call->store);
     run_without_evicting(call);
     effects_finish_command();
@@ -219,4 +247,5 @@ void guard_write(struct call *call, uint32_t uses)
         else call_failed(call, w.rc);
     }
     effects_end(&savepoint);
+    if (call->n_keys > 1) mem_free(MEM_BUFFER, w.old_expires_ms);
 }

@@ -3,13 +3,13 @@
 
 #include "core/base/log.h"
 #include "core/store/pool.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/common/reply_texts.h"
 #include "plugins/internal/sources/backlog.h"
 #include "plugins/internal/sources/claims.h"
 #include "plugins/internal/sources/command_keys.h"
 #include "plugins/internal/sources/guard.h"
 
-#define LETTER_READERS "xrange, xrevrange, xlen, xread, xinfo|stream, loom.discard"
 #define USES_DATA (COMMAND_ROUTED | COMMAND_SCRIPT | COMMAND_INSPECTS | COMMAND_ALL_KEYS)
 #define FORMER_CHECK_MS 1000u
 #define FORMER_SCANS_MAX 256u
@@ -247,6 +247,11 @@ static uint32_t count_keys_of_kind(const struct call *call, enum state_kind kind
     return n;
 }
 
+static bool reads_stream(const struct command *c)
+{
+    return (c->flags & COMMAND_READ) && c->type != NULL && strcmp(c->type->name, "stream") == 0;
+}
+
 /* is_harmless() is for a command in the reserved database. A restore may bring back the state while
  * no source is on, because switching one on marks all pending writes as unverified. */
 static bool is_harmless(const struct call *call)
@@ -255,14 +260,14 @@ static bool is_harmless(const struct call *call)
     bool is_any_on = false;
     uint32_t n_keys;
 
-    if (c->shape == SHAPE_ALL_DBS || c->shape == SHAPE_TWO_DBS || (c->flags & COMMAND_PUBLISHES) ||
-        !(c->flags & USES_DATA) ||
-        option_lists_word("loom.requeue, loom.queued, loom.unwait", c->name))
+    if (c->shape == SHAPE_ALL_DBS || c->shape == SHAPE_TWO_DBS ||
+        (c->flags & (COMMAND_PUBLISHES | COMMAND_INTERNAL)) || !(c->flags & USES_DATA) ||
+        option_lists_word("loom.requeue, loom.queued", c->name))
         return true;
-    if (option_lists_word(LETTER_READERS, c->name))
+    if (reads_stream(c) || strcmp(c->name, "loom.discard") == 0)
         return count_keys_of_kind(call, STATE_LETTERS, &n_keys) == n_keys;
     SOURCES_EACH (source) is_any_on |= source_is_on(source);
-    return !is_any_on && strcmp(c->name, "loom.restore") == 0;
+    return !is_any_on && (c->properties & PROPERTY_RESTORES_BACKUP);
 }
 
 static bool reaches_state(const struct call *call)

@@ -3,6 +3,8 @@
  * its outcome. A waiting client holds no lock and blocks no thread. */
 #include "core/base/mem.h"
 #include "core/server/conn_requests.h"
+#include "plugins/internal/common/command_helpers.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/sources/cached.h"
 #include "plugins/internal/sources/cmd_source.h"
 #include "plugins/internal/sources/command_keys.h"
@@ -168,11 +170,6 @@ static bool wait_poll(const struct call *call, struct client_wait *w, struct job
 
 /* ---- loads ----------------------------------------------------------------------------------- */
 
-static bool is_executing_multi(const struct call *call)
-{
-    return session_in_multi(call->session) && slice_is(call->argv[0], "exec");
-}
-
 /* seems_missing() looks at this node's copy, which may be behind the leader's or may not exist. */
 static bool seems_missing(const struct source_key *declared)
 {
@@ -228,13 +225,13 @@ static bool must_not_miss(const struct call *call, const struct transaction *t)
 /* A client-side cache would keep a row that the node has never cached. */
 static bool takes_row(const struct call *call)
 {
-    return slice_is(call->argv[0], "get") && !call->session->tracks;
+    return (call->command->properties & LOOM_CMD_LIKE_GET) && !call->session->tracks;
 }
 
 /* start_loads() queues all loads of a command under one lock, so that they form one batch. */
 static void start_loads(const struct call *call, struct client_wait *w, bool has_missed)
 {
-    const struct transaction *t = is_executing_multi(call) ? call->session->transaction : NULL;
+    const struct transaction *t = call_ends_multi(call) ? call->session->transaction : NULL;
 
     wait_release_jobs(w);
     w->n_rounds++;
@@ -256,7 +253,7 @@ static void start_loads(const struct call *call, struct client_wait *w, bool has
  * error. For any other command it returns "". */
 static const char *abort_prefix(struct call *call)
 {
-    if (!is_executing_multi(call)) return "";
+    if (!call_ends_multi(call)) return "";
     transaction_free(call->session);
     return "EXECABORT Transaction discarded because of: ";
 }
@@ -358,7 +355,7 @@ static bool pause_command(struct call *call, struct client_wait *w)
 {
     struct source *source = NULL;
 
-    source_keys_each(call, is_executing_multi(call) ? call->session->transaction : NULL,
+    source_keys_each(call, call_ends_multi(call) ? call->session->transaction : NULL,
                      note_writing_source, &source);
     if (source == NULL || wait_is_late(w, source)) {
         reply_error(call->reply, "%s" GUARD_BUSY, abort_prefix(call));
@@ -388,7 +385,7 @@ static bool retry_command(struct call *call, struct client_wait *w, bool is_busy
     if (is_busy) return pause_command(call, w);
     start_loads(call, w, true);
     if (w->n_keys == 0) {
-        if (is_executing_multi(call)) transaction_free(call->session);
+        if (call_ends_multi(call)) transaction_free(call->session);
         reply_error(call->reply, CALL_RETRY);
         return false;
     }
@@ -490,6 +487,14 @@ static struct declared_uses find_declared_uses(const struct call *call, const st
     return all;
 }
 
+static bool may_be_split(const struct call *call)
+{
+    const struct command *c = call->command;
+
+    return ((c->properties & LOOM_CMD_SPLITS) || c->split.by == SPLIT_BY_KEYS) &&
+           command_keys(c, call->argc, call->argv, NULL, 0) > 1;
+}
+
 /* refuse_at_once() is for what the guard cannot see. A cluster divides some commands and
  * transactions among its Raft groups. */
 static bool refuse_at_once(struct call *call, const struct transaction *t,
@@ -499,10 +504,7 @@ static bool refuse_at_once(struct call *call, const struct transaction *t,
         call->command->shape == SHAPE_WRAPPER ? command_find(call->argv[2]) : call->command;
     const struct source *through = uses->through.source;
     bool is_internal = c != NULL && c->run == sources_internal_commands->run;
-    bool is_divided = through != NULL &&
-                      (t != NULL ? may_be_divided(t)
-                                 : option_lists_word("mset, del, unlink", call->command->name) &&
-                                       call->argc > 1u + (uint32_t)call->command->key_step);
+    bool is_divided = through != NULL && (t != NULL ? may_be_divided(t) : may_be_split(call));
 
     if (call->session->waiting != SESSION_CLEAR) return is_internal || is_divided;
     if (is_internal) call_error(call, "this command is internal, and clients cannot call it");
@@ -535,7 +537,7 @@ static bool admit_command(struct call *call, struct client_wait *w,
     }
     if (!may_run) return false;
     wait_release_jobs(w);
-    if (is_executing_multi(call) && w->transaction == NULL) {
+    if (call_ends_multi(call) && w->transaction == NULL) {
         w->is_watching = session_watched(call->session) > 0;
         if ((w->transaction = transaction_copy(call)) == NULL)
             transaction_mark_aborted(call->session);
@@ -561,7 +563,7 @@ static bool sources_command_arrived(struct call *call, bool again)
 
     (void)again;
     if (sources.n == 0) return true;
-    const struct transaction *t = is_executing_multi(call) ? session->transaction : NULL;
+    const struct transaction *t = call_ends_multi(call) ? session->transaction : NULL;
     const struct declared_uses uses = find_declared_uses(call, t);
 
     call->review |= uses.review;

@@ -1,8 +1,9 @@
 /* This file prefetches the values of a command from tiered storage (see fetch.h). */
 #include "plugins/internal/tiering/fetch.h"
 
-#include "core/command/normalize.h"
 #include "core/command/transaction.h"
+#include "plugins/internal/common/command_helpers.h"
+#include "plugins/internal/common/command_properties.h"
 
 struct fetching {
     struct store *store;
@@ -11,23 +12,11 @@ struct fetching {
     struct fetched fetched;
 };
 
-/* takes_string_options() returns true if the command has one key, then a value, and then options in
- * the syntax of SET. The options GET and IFEQ read the old value. */
-static bool takes_string_options(const struct command *command)
-{
-    const uint32_t shape = LOOM_CMD_KEY_VALUE_PAIRS | LOOM_CMD_UNIXTIME_OPTION;
-
-    return command->api_def != NULL && (command->api_def->flags & shape) == shape &&
-           command->first_key == command->last_key;
-}
-
 static bool ignores_values(const struct command *command, uint32_t argc,
                            const struct loom_slice *argv)
 {
-    if (!(command->flags & COMMAND_BLIND)) return false;
-    for (uint32_t i = 3; i < argc && takes_string_options(command); i++)
-        if (slice_is(argv[i], "get") || normalize_is_comparison(argv[i])) return false;
-    return true;
+    return (command->properties & LOOM_CMD_NO_VALUE_READ) &&
+           !(command_option_flags(command, argc, argv) & LOOM_ARG_READS_VALUE);
 }
 
 static void fetch_keys(struct fetching *f, const struct command *command, uint32_t argc,
@@ -64,7 +53,7 @@ struct fetched fetch_call(const struct call *call)
 
     if (!session_in_multi(session))
         fetch_keys(&f, call->command, call->argc, call->argv, session->db);
-    else if (slice_is(call->argv[0], "exec")) fetch_queued(&f, session->transaction);
+    else if (call_ends_multi(call)) fetch_queued(&f, session->transaction);
     return f.fetched;
 }
 

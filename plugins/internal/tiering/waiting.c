@@ -7,6 +7,7 @@
 #include "core/server/conn_requests.h"
 #include "core/server/conn_suspend.h"
 #include "core/store/pool.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/tiering/fetch.h"
 #include "plugins/internal/tiering/tiering.h"
 
@@ -16,17 +17,12 @@
 
 enum fetch_decision { RUNS, WAITS, REFUSED };
 
-static bool is_exec(const struct call *call)
-{
-    return session_in_multi(call->session) && slice_is(call->argv[0], "exec");
-}
-
 static bool adds_too_much(const struct call *call)
 {
     if (!tier_is_behind(call->store) ||
         store_pool(call->store, call->session->db)->index != POOL_SHARED)
         return false;
-    if (is_exec(call)) return (transaction_flags(call->session) & COMMAND_GROWS) != 0;
+    if (call_ends_multi(call)) return (transaction_flags(call->session) & COMMAND_GROWS) != 0;
     return !session_in_multi(call->session) && (call->command->flags & COMMAND_GROWS);
 }
 
@@ -37,7 +33,7 @@ static enum fetch_decision refuse(struct call *call, const char *why)
     /* Wait for the earlier commands, so that the replies stay in order. */
     if (call->session->waiting != SESSION_CLEAR) return WAITS;
     transaction_mark_aborted(call->session);
-    if (is_exec(call)) return RUNS;
+    if (call_ends_multi(call)) return RUNS;
     reply_error(call->reply, "IOERR storage backend %s %s; the command was not run",
                 server_of(call)->config->storage.backend, why);
     return REFUSED;

@@ -6,6 +6,7 @@
  * are tracked in advance. The node that runs the script reports each key that it reads, ahead of
  * any later invalidation. */
 #include "core/command/transaction.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/tracking/tracking.h"
 
 /* The tracking client for which this thread is running a command, unless that is a request. */
@@ -98,7 +99,7 @@ static bool reads_arrived(struct call *call, bool is_retry)
     if (reader == NULL) return true;
     /* A request that has waited for memory arrives again after the later reads of its pipeline. */
     if (is_retry && (reader->mode & MODE_OPTIN)) reader->caching |= reader->has_pending_opt_in;
-    reader->in_exec = in_multi && strcmp(def->name, "exec") == 0;
+    reader->in_exec = call_ends_multi(call);
     if (reader->in_exec && is_logged) transaction_track(reader, session->transaction);
     if (in_multi) return true;
     if (!is_retry && strncmp(def->name, "client|", 7) != 0) {

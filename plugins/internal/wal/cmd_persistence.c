@@ -146,7 +146,8 @@ const struct command command_defs_persistence[] = {
     DEF("bgrewriteaof", run_bgrewriteaof, 1, COMMAND_ADMIN, "1.0.0", "",
         "Starts a snapshot, which allows the older WAL segments to be deleted."),
     CMD_CONTAINER("loom.backup", cmd_defs_backup, "server", "1.0.0",
-                  "Transfers a snapshot to a client. Used by loomctl backup."),
+                  "Transfers a snapshot to a client. Used by loomctl backup.",
+                  .acl.redis_commands = "sync psync"),
     CMD_END,
 };
 

@@ -62,6 +62,9 @@ static const struct loom_command key_commands[] = {
     {0},
 };
 
+static const struct loom_command_option clear_options[] = {
+    {"fetch", 0, LOOM_ARG_NEEDS_READ_WRITE}, {"get", 0, LOOM_ARG_NEEDS_READ_WRITE}, {0}};
+
 static const struct loom_command string_commands[] = {
     {.name = "probe.clear",
      .run = run_clear,
@@ -72,7 +75,8 @@ static const struct loom_command string_commands[] = {
      .summary = "Deletes a key, and optionally returns its value.",
      .acl = {.categories = LOOM_CATEGORY_DANGEROUS | LOOM_CATEGORY_SLOW,
              .first_key = LOOM_PERM_WRITE,
-             .read_write_options = "fetch get"}},
+             .redis_commands = "getdel"},
+     .options = clear_options},
     {0},
 };
 

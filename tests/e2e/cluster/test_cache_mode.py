@@ -474,7 +474,7 @@ def test_owner_fetches_before_a_forwarded_command(scene):
             assert len(tier.present(wire, range(200))) == 200
             for i in range(200, 500):
                 assert ask_all(wire, [("MULTI",), ("GET", i), ("EXEC",)])[-1] == [tier.value(i)]
-            assert tier.info(owner, "storage_locked_reads") < tier.info(owner, "storage_reads") / 2
+            assert owner.info("all")["storage_locked_reads"] < owner.info("all")["storage_reads"] / 2
     while_stable(cluster, steps)
 
 
@@ -496,6 +496,6 @@ def test_write_backlog_does_not_delay_forwarded_reads(scene):
             third.ask("CONFIG", "SET", "maxmemory", 4 * tier.MEMORY)
         began = time.monotonic()
         tier.present(wire, range(1500))
-        seconds, n_locked = time.monotonic() - began, tier.info(owner, "storage_locked_reads")
+        seconds, n_locked = time.monotonic() - began, owner.info("all")["storage_locked_reads"]
         moody.calm()
         assert n_locked > 100 and seconds < n_locked * 0.005, (seconds, n_locked)

@@ -426,9 +426,9 @@ static void run_restart_lost(struct call *call)
 
 /* ---- the table ----------------------------------------------------------------------------- */
 
-#define SUBCOMMAND(name, run, arity, syntax, summary)                                              \
+#define SUBCOMMAND(name, run, arity, syntax, ...)                                                  \
     CMD_DEF("loom.cluster|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI,  \
-            "cluster", "1.0.0", syntax, summary)
+            "cluster", "1.0.0", syntax, __VA_ARGS__)
 
 const struct command loom_cluster_subcommands[] = {
     SUBCOMMAND("status", run_status, 2, "",
@@ -445,7 +445,8 @@ const struct command loom_cluster_subcommands[] = {
     SUBCOMMAND("remove", run_remove, -3, "name [CHECK]",
                "Starts the permanent removal of a member from the cluster."),
     SUBCOMMAND("transfer", run_transfer, 4, "group name",
-               "Asks the leader of a group to transfer the leadership to a member."),
+               "Asks the leader of a group to transfer the leadership to a member.",
+               .acl.redis_commands = "failover"),
     SUBCOMMAND("drain", run_drain, 4, "name <ON | OFF>",
                "Asks a member to give up all leadership, until OFF."),
     SUBCOMMAND("rebalance", run_rebalance, 2, "",

@@ -173,7 +173,7 @@ static void add_to_one(struct division *d, uint32_t group, const struct call *ca
 static void add_to_all(struct division *d, const struct call *call)
 {
     static const struct loom_slice dbsize = {"dbsize", 6};
-    const struct split *split = scatter_split_of(call->command);
+    const struct command_split *split = scatter_split_of(call->command);
     struct call weight = {.command = command_find(dbsize),
                           .store = call->store,
                           .session = call->session,
@@ -187,8 +187,9 @@ static void add_to_all(struct division *d, const struct call *call)
     }
     plan_add(d, split->gather);
     plan_add(d, 0);
-    const struct group_set scope =
-        split->by == BY_ALL_GROUPS && !d->is_again ? scatter_scope(d->queue, false) : d->scope;
+    const struct group_set scope = split->by == SPLIT_BY_ALL_GROUPS && !d->is_again
+                                       ? scatter_scope(d->queue, false)
+                                       : d->scope;
 
     if (!d->is_again && scatter_misses_group(d->queue, &scope)) d->error = SCATTER_NO_LEADER;
     for (uint32_t i = group_set_next(&scope, 0); i < WAL_NODE_IDS_MAX;
@@ -239,7 +240,7 @@ static void add_by_keys(struct division *d, const struct call *call, const struc
     struct wal_node *w = d->queue->wal_node;
     struct key_pieces pieces = {.order =
                                     mem_alloc(MEM_BUFFER, reach->keys.n * sizeof *pieces.order)};
-    const struct split *split;
+    const struct command_split *split;
 
     if (pieces.order == NULL) {
         d->error = REQUEST_NO_MEMORY;
@@ -392,9 +393,10 @@ static bool divide(struct submit_queue *queue, struct request *whole, struct gro
 static bool reads_all_keys(const struct transaction *t)
 {
     for (const struct queued *q = t->first; q != NULL; q = q->next) {
-        const struct split *split = scatter_split_of(q->command);
+        const struct command_split *split = scatter_split_of(q->command);
 
-        if (split != NULL && (split->by == BY_GROUPS || split->by == BY_CURSOR)) return true;
+        if (split != NULL && (split->by == SPLIT_BY_GROUPS || split->by == SPLIT_BY_CURSOR))
+            return true;
     }
     return false;
 }

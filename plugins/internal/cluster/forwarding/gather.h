@@ -4,21 +4,7 @@
 #define PLUGINS_INTERNAL_CLUSTER_FORWARDING_GATHER_H
 
 #include "core/protocol/reply.h"
-
-enum gather_kind {
-    GATHER_OK,      /* Each part replies +OK, and so does the command. */
-    GATHER_NUMBERS, /* Each part replies with an integer, and the result is the sum. */
-    /* Each part replies with an array, and the elements are merged according to `order`. */
-    GATHER_VALUES,
-    GATHER_LISTS, /* Each part replies with an array, and the arrays are concatenated. */
-    /* The parts are pairs of a value and its weight. The result is a random non-null value, or
-     * null. */
-    GATHER_ANY,
-    /* Each part replies with an array of 0 and 1. An element of the result is 1 if it is 1 in all
-     * parts. */
-    GATHER_EVERY,
-    GATHER_SAME /* All parts reply the same, and the first part's reply is used. */
-};
+#include "plugins/internal/common/command_properties.h"
 
 struct gather {
     enum gather_kind kind;

@@ -1,8 +1,6 @@
 /* This file tries the keys of a blocking pop one after another (pop_in_order.h). */
 #include "plugins/internal/cluster/forwarding/pop_in_order.h"
 
-#include <string.h>
-
 #include "core/base/mem.h"
 #include "core/command/blocking.h"
 #include "plugins/internal/cluster/forwarding/forwarding_layer.h"
@@ -16,11 +14,7 @@ struct pop {
 
 bool pop_is_divisible(const struct command *command)
 {
-    static const char *const names[] = {"blpop", "brpop", "bzpopmin", "bzpopmax"};
-
-    for (size_t i = 0; (command->flags & COMMAND_BLOCKS) && i < sizeof names / sizeof *names; i++)
-        if (strcmp(names[i], command->name) == 0) return true;
-    return false;
+    return command->properties & LOOM_CMD_POPS_IN_ORDER;
 }
 
 bool pop_may_divide(const struct wal_node *w, const struct command *command)

@@ -24,12 +24,12 @@ struct command_reach reach_of(const struct wal_node *w, const struct queued *q)
             reach.kind = REACH_KEYS;
     }
     if (reach.kind == REACH_KEYS) return reach;
-    const struct split *split = c->first_key == 0 ? scatter_split_of(c) : NULL;
+    const struct command_split *split = c->first_key == 0 ? scatter_split_of(c) : NULL;
 
     if (scatter_stays_in_db(w, c, q->db)) {
         reach.kind = REACH_SLOT;
         reach.slot = STORE_UNSHARDED_SLOT(q->db);
-    } else if (split != NULL && split->by == BY_CURSOR) {
+    } else if (split != NULL && split->by == SPLIT_BY_CURSOR) {
         if (scatter_cursor_slot(q->argv[1], &reach.slot)) reach.kind = REACH_SLOT;
     } else if (split != NULL ||
                (c->flags & (COMMAND_ALL_KEYS | COMMAND_SCRIPT)) == COMMAND_ALL_KEYS) {

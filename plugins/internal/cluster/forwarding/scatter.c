@@ -43,7 +43,8 @@ struct plan {
     uint32_t n_keys[WAL_NODE_GROUPS_MAX]; /* Number of keys in each part. */
 };
 
-static struct scatter *scatter_new(const struct split *split, uint32_t n_parts, uint32_t n_keys)
+static struct scatter *scatter_new(const struct command_split *split, uint32_t n_parts,
+                                   uint32_t n_keys)
 {
     struct scatter *scatter =
         mem_zalloc(MEM_CONN, sizeof *scatter + n_parts * sizeof scatter->parts[0] +
@@ -51,7 +52,7 @@ static struct scatter *scatter_new(const struct split *split, uint32_t n_parts, 
 
     if (scatter == NULL) return NULL;
     scatter->gather = split->gather;
-    scatter->scans = split->by == BY_CURSOR;
+    scatter->scans = split->by == SPLIT_BY_CURSOR;
     scatter->n_parts = scatter->n_left = n_parts;
     scatter->n_keys = n_keys;
     scatter->order = (uint16_t *)(void *)(scatter->parts + n_parts);
@@ -182,7 +183,7 @@ static bool build_arguments(const struct call *call, uint32_t step, const struct
 }
 
 static enum execute_action by_keys(struct submit_queue *queue, struct call *call,
-                                   const struct split *split, struct request *again,
+                                   const struct command_split *split, struct request *again,
                                    struct request **ret)
 {
     struct part_arguments arguments = {0};
@@ -222,7 +223,7 @@ static enum execute_action by_keys(struct submit_queue *queue, struct call *call
 /* ---- without keys ---------------------------------------------------------------------------- */
 
 static enum execute_action same_to_all(struct submit_queue *queue, struct call *call,
-                                       const struct split *split, const struct plan *plan,
+                                       const struct command_split *split, const struct plan *plan,
                                        struct request **ret)
 {
     struct scatter *scatter = scatter_new(split, plan->n_parts, 0);
@@ -275,7 +276,7 @@ static uint32_t group_of_cursor(const struct submit_queue *queue, uint64_t curso
 }
 
 static enum execute_action by_cursor(struct submit_queue *queue, struct call *call,
-                                     const struct split *split, struct group_set scope,
+                                     const struct command_split *split, struct group_set scope,
                                      struct request **ret)
 {
     struct plan plan = {.n_parts = 1};
@@ -397,8 +398,8 @@ bool scatter_awaits_leader(const struct submit_queue *queue, struct call *call,
 }
 
 static enum execute_action by_groups(struct submit_queue *queue, struct call *call,
-                                     const struct split *split, struct group_set scope, bool strict,
-                                     struct request *again, struct request **ret)
+                                     const struct command_split *split, struct group_set scope,
+                                     bool strict, struct request *again, struct request **ret)
 {
     struct plan plan = {.again = again, .is_fanned_out = strict};
 
@@ -415,19 +416,19 @@ static enum execute_action by_groups(struct submit_queue *queue, struct call *ca
 enum execute_action scatter_propose(struct submit_queue *queue, struct call *call, bool strict,
                                     struct request **ret)
 {
-    const struct split *split = scatter_split_of(call->command);
+    const struct command_split *split = scatter_split_of(call->command);
     char error[SCATTER_ERROR_BYTES];
 
     *ret = NULL;
     if (split == NULL) return pop_propose(queue, call, ret);
     if (!scatter_accepts(call, error)) return submit_queue_refuse(queue, call, error, ret);
-    if (split->by == BY_KEYS) return by_keys(queue, call, split, NULL, ret);
-    const struct group_set scope = scatter_scope(queue, strict && split->by != BY_ALL_GROUPS);
+    if (split->by == SPLIT_BY_KEYS) return by_keys(queue, call, split, NULL, ret);
+    const struct group_set scope = scatter_scope(queue, strict && split->by != SPLIT_BY_ALL_GROUPS);
 
     if (scatter_awaits_leader(queue, call, &scope)) return EXECUTE_HOLD;
     if (scatter_misses_group(queue, &scope))
         return submit_queue_refuse(queue, call, SCATTER_NO_LEADER, ret);
-    if (split->by == BY_CURSOR) return by_cursor(queue, call, split, scope, ret);
+    if (split->by == SPLIT_BY_CURSOR) return by_cursor(queue, call, split, scope, ret);
     return by_groups(queue, call, split, scope, strict, NULL, ret);
 }
 
@@ -458,11 +459,11 @@ void scatter_send_again(struct submit_queue *queue, struct request *request, uin
 /* split_again() makes the request the parent of new parts. */
 static void split_again(struct submit_queue *queue, struct request *request, struct call *call)
 {
-    const struct split *split = scatter_split_of(call->command);
+    const struct command_split *split = scatter_split_of(call->command);
     struct request *made = NULL;
 
     if (split == NULL) made = pop_begin(queue, request) ? request : NULL;
-    else if (split->by == BY_KEYS) by_keys(queue, call, split, request, &made);
+    else if (split->by == SPLIT_BY_KEYS) by_keys(queue, call, split, request, &made);
     else
         by_groups(queue, call, split, scatter_scope_of(request), request->is_fanned_out, request,
                   &made);

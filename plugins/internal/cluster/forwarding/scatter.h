@@ -11,8 +11,8 @@
  *
  * The following commands are split. For any other command, all keys must be in one group, or it is
  * refused with -CROSSSLOT as in Redis.
- * - MSET, DEL, UNLINK, EXISTS, TOUCH and commands with LOOM_CMD_SPLITS, such as MGET, are split by
- *   their keys. Each part repeats the arguments before and after the keys.
+ * - DEL, UNLINK, EXISTS, TOUCH and commands with LOOM_CMD_SPLITS, such as MGET and MSET, are split
+ *   by their keys. Each part repeats the arguments before and after the keys.
  * - DBSIZE, KEYS, RANDOMKEY, FLUSHALL, FLUSHDB, SCRIPT EXISTS and the commands that change scripts
  *   or functions get one part for each group.
  * - SCAN gets one part for the group that its cursor is in, and then a part for the next group
@@ -77,18 +77,8 @@ void scatter_forget(struct request *request);
 #define SCATTER_NO_LEADER                                                                          \
     "CLUSTERDOWN a group has no reachable leader, so the result would be incomplete. Try again"
 
-/* These are the ways to split a command. BY_ALL_GROUPS covers every group even for a cluster-aware
- * client. */
-enum by { BY_KEYS, BY_GROUPS, BY_ALL_GROUPS, BY_CURSOR };
-
-struct split {
-    const char *name;
-    enum by by;
-    enum gather_kind gather;
-};
-
 /* scatter_split_of() returns NULL if the command cannot be split. */
-const struct split *scatter_split_of(const struct command *command);
+const struct command_split *scatter_split_of(const struct command *command);
 /* scatter_accepts() lets a write with LOOM_CMD_SPLITS check its arguments before it is split. If
  * they are invalid, it stores the error and returns false. It accepts any other command. */
 #define SCATTER_ERROR_BYTES 512

@@ -7,46 +7,21 @@
 
 /* ---- commands that can be split -------------------------------------------------------------- */
 
-const struct split *scatter_split_of(const struct command *command)
+const struct command_split *scatter_split_of(const struct command *command)
 {
-    static const struct split declared_read = {NULL, BY_KEYS, GATHER_VALUES},
-                              declared_write = {NULL, BY_KEYS, GATHER_OK};
-    static const struct split splits[] = {{"mset", BY_KEYS, GATHER_OK},
-                                          {"del", BY_KEYS, GATHER_NUMBERS},
-                                          {"unlink", BY_KEYS, GATHER_NUMBERS},
-                                          {"exists", BY_KEYS, GATHER_NUMBERS},
-                                          {"touch", BY_KEYS, GATHER_NUMBERS},
-                                          {"dbsize", BY_GROUPS, GATHER_NUMBERS},
-                                          {"loom.evicted", BY_GROUPS, GATHER_NUMBERS},
-                                          {"keys", BY_GROUPS, GATHER_LISTS},
-                                          {"flushall", BY_ALL_GROUPS, GATHER_OK},
-                                          {"flushdb", BY_ALL_GROUPS, GATHER_OK},
-                                          {"randomkey", BY_GROUPS, GATHER_ANY},
-                                          {"scan", BY_CURSOR, GATHER_SAME},
-                                          {"script|load", BY_ALL_GROUPS, GATHER_SAME},
-                                          {"script|flush", BY_ALL_GROUPS, GATHER_OK},
-                                          {"script|exists", BY_ALL_GROUPS, GATHER_EVERY},
-                                          {"function|load", BY_ALL_GROUPS, GATHER_SAME},
-                                          {"function|delete", BY_ALL_GROUPS, GATHER_OK},
-                                          {"function|flush", BY_ALL_GROUPS, GATHER_OK},
-                                          {"function|restore", BY_ALL_GROUPS, GATHER_OK},
-                                          {"loom.restoring", BY_ALL_GROUPS, GATHER_OK},
-                                          {"loom.abandon", BY_ALL_GROUPS, GATHER_NUMBERS}};
+    static const struct command_split declared_read = {SPLIT_BY_KEYS, GATHER_VALUES},
+                                      declared_write = {SPLIT_BY_KEYS, GATHER_OK};
 
-    if (command->api_def != NULL && (command->api_def->flags & LOOM_CMD_SPLITS))
+    if (command->properties & LOOM_CMD_SPLITS)
         return command->flags & COMMAND_WRITE ? &declared_write : &declared_read;
-    for (size_t i = 0; i < sizeof splits / sizeof splits[0]; i++)
-        if (strcmp(splits[i].name, command->name) == 0) return &splits[i];
-    return NULL;
+    return command->split.by != SPLIT_NEVER ? &command->split : NULL;
 }
 
 bool scatter_accepts(const struct call *call, char ret_error[SCATTER_ERROR_BYTES])
 {
     const struct command *command = call->command;
 
-    if (!(command->flags & COMMAND_WRITE) || command->api_def == NULL ||
-        !(command->api_def->flags & LOOM_CMD_SPLITS))
-        return true;
+    if (!(command->flags & COMMAND_WRITE) || !(command->properties & LOOM_CMD_SPLITS)) return true;
     struct reply reply = {0};
     struct call check = {.command = command,
                          .store = call->store,
@@ -122,7 +97,8 @@ bool scatter_cursor_slot(struct loom_slice text, uint16_t *ret)
 }
 
 static enum scatter_where classify_keyless(const struct submit_queue *queue,
-                                           const struct call *call, const struct split *split,
+                                           const struct call *call,
+                                           const struct command_split *split,
                                            const char **ret_error)
 {
     uint16_t slot;
@@ -136,8 +112,8 @@ static enum scatter_where classify_keyless(const struct submit_queue *queue,
         *ret_error = "ERR SWAPDB is not supported in a cluster with more than one Raft group";
         return SCATTER_REFUSED;
     }
-    if (split == NULL || split->by == BY_KEYS) return SCATTER_NOWHERE;
-    if (split->by == BY_CURSOR && !scatter_cursor_slot(call->argv[1], &slot))
+    if (split == NULL || split->by == SPLIT_BY_KEYS) return SCATTER_NOWHERE;
+    if (split->by == SPLIT_BY_CURSOR && !scatter_cursor_slot(call->argv[1], &slot))
         return SCATTER_NOWHERE;
     return SCATTER_SEVERAL;
 }
@@ -146,7 +122,7 @@ enum scatter_where scatter_classify(const struct submit_queue *queue, const stru
                                     bool strict, uint32_t *ret_group, const char **ret_error)
 {
     struct wal_node *w = queue->wal_node;
-    const struct split *split;
+    const struct command_split *split;
     struct spread spread;
 
     *ret_group = 0;
@@ -194,7 +170,7 @@ enum scatter_where scatter_classify_again(const struct request *request, const s
                                           uint32_t *ret_group, const char **ret_error)
 {
     const struct submit_queue *queue = request->queue;
-    const struct split *split = scatter_split_of(call->command);
+    const struct command_split *split = scatter_split_of(call->command);
     uint16_t slot = STORE_UNSHARDED_SLOT(request->db);
     struct spread spread;
 
@@ -209,7 +185,7 @@ enum scatter_where scatter_classify_again(const struct request *request, const s
     } else if (!scatter_stays_in_db(queue->wal_node, call->command, request->db) ||
                !covers_slot(request, slot)) {
         if (call->command->first_key != 0) return SCATTER_ONE;
-        if (split == NULL || split->by != BY_CURSOR)
+        if (split == NULL || split->by != SPLIT_BY_CURSOR)
             return classify_keyless(queue, call, split, ret_error);
         if (!scatter_cursor_slot(call->argv[1], &slot) || !covers_slot(request, slot))
             return SCATTER_ONE;

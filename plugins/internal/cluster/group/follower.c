@@ -5,6 +5,7 @@
 #include "core/store/waiter.h"
 #include "plugins/internal/cluster/group/member.h"
 #include "plugins/internal/cluster/group/read_report.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/wal/write/share.h"
 
 /* Maximum size of a read-index request. Tickets whose keys do not fit wait for the next request. */
@@ -14,29 +15,14 @@
 
 /* ---- which reads ----------------------------------------------------------------------------- */
 
-/* These commands give the same result on every member. SCAN and OBJECT are excluded, because their
- * results depend on the local store. */
-static const struct local_read {
-    const char *name;
-    bool hits; /* True if the command counts as an access for the eviction policy. */
-} local_reads[] = {{"get", true},          {"exists", false},     {"ttl", false},
-                   {"pttl", false},        {"type", false},       {"strlen", true},
-                   {"getrange", true},     {"substr", true},      {"getbit", true},
-                   {"bitcount", true},     {"bitpos", true},      {"bitfield_ro", true},
-                   {"pexpiretime", false}, {"expiretime", false}, {"dump", true}};
-
-static const struct local_read *local_read_of(const struct request *request)
+/* A read of the plugin API sees nothing but its keys, so it has the same result on every member. */
+static bool is_same_on_every_member(const struct request *request)
 {
-    static const struct local_read of_type = {"", true};
     const struct command *command = request->command;
 
-    if (command->api_def != NULL && (command->api_def->flags & LOOM_CMD_SPLITS))
-        return command->flags & COMMAND_READ ? &of_type : NULL;
-    if (command_is_of_type(command))
-        return request->hashed && command->first_key == 1 ? &of_type : NULL;
-    for (size_t i = 0; i < sizeof local_reads / sizeof local_reads[0]; i++)
-        if (strcmp(local_reads[i].name, request->command->name) == 0) return &local_reads[i];
-    return NULL;
+    if (command->api_def == NULL) return command->properties & PROPERTY_RUNS_AT_FOLLOWER;
+    if (command->properties & LOOM_CMD_SPLITS) return command->flags & COMMAND_READ;
+    return request->hashed && command->first_key == 1;
 }
 
 /* A tracking client must not read the value from before an uncommitted write, because that write
@@ -44,7 +30,7 @@ static const struct local_read *local_read_of(const struct request *request)
 bool follower_may_serve(const struct request *request)
 {
     return !request->tracks && request->bytes <= READ_TICKET_KEY_BYTES_MAX &&
-           local_read_of(request) != NULL;
+           is_same_on_every_member(request);
 }
 
 bool follower_pack_keys(struct pack *p, const struct request *request)
@@ -52,7 +38,7 @@ bool follower_pack_keys(struct pack *p, const struct request *request)
     struct key_positions keys;
     struct pack longer = *p;
 
-    if (request->no_touch || !local_read_of(request)->hits) return true;
+    if (request->no_touch || (request->command->properties & PROPERTY_NO_ACCESS)) return true;
     command_key_positions(request->command, request->argc, request->argv, &keys);
     for (uint32_t i = 0; i < keys.n; i++) {
         struct loom_slice name = request->argv[key_positions_at(&keys, i)];

@@ -16,12 +16,13 @@ static void dedup_command_run(struct call *call)
 }
 
 const struct command dedup_command_defs[] = {
-    {"loom.once", dedup_command_run, -4,
-     COMMAND_WRITE | COMMAND_GROWS | COMMAND_NO_MULTI | COMMAND_NORMALIZED, 3, 3, 1, "cluster",
-     "1.0.0", "token command key [argument ...]",
-     "Executes a single-key write at most once per token. A repeated token returns the original "
-     "reply.",
-     .shape = SHAPE_WRAPPER},
+    CMD_DEF(
+        "loom.once", dedup_command_run, -4,
+        COMMAND_WRITE | COMMAND_GROWS | COMMAND_NO_MULTI | COMMAND_NORMALIZED, "cluster", "1.0.0",
+        "token command key [argument ...]",
+        "Executes a single-key write at most once per token. A repeated token returns the original "
+        "reply.",
+        CMD_KEYS(3, 3, 1), .shape = SHAPE_WRAPPER),
     {0},
 };
 

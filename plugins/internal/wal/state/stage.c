@@ -76,9 +76,9 @@ bool stage_takes(const struct command *command, uint32_t argc, uint32_t i)
 {
     int64_t first = command->first_key, last = command->last_key;
 
-    if (command->key_groups != NULL && command->key_step == 2)
-        /* In MSETEX, the values are the odd arguments after the key count. */
-        return i > 1 && i % 2 == 1;
+    if (command->key_groups != NULL && command->key_step > 1) /* The keys are counted. */
+        return (int64_t)i > command->key_groups->first &&
+               ((int64_t)i - command->key_groups->first) % command->key_step != 0;
     if (first <= 0 || i <= first || command->key_groups != NULL) return false;
     if (last < 0) last += argc;
     return i > last || (i - first) % command->key_step != 0;

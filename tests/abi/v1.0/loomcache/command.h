@@ -53,10 +53,10 @@ struct loom_key_spec {
     /* If true, only the first half of the range is keys. In XREAD, the other half is ids. */
     bool first_half;
 
-    /* If `step` is above 1, each key is followed by step - 1 other arguments, as in "key path value
-     * [key path value ...]". The group must then be the only one, and a plain range up to the last
-     * argument. The host refuses a call in which the last key lacks one of its arguments. The
-     * command cannot have LOOM_CMD_STRINGS, LOOM_CMD_KEY_VALUE_PAIRS or LOOM_CMD_SCRIPT. */
+    /* If `step` is above 1, each key is followed by step - 1 other arguments, as in "key value [key
+     * value ...]". The group must then be the only one, and the command cannot have
+     * LOOM_CMD_SCRIPT. The keys are either counted, or a plain range up to the last argument. The
+     * host refuses a call in which the last key of such a range lacks one of its arguments. */
     int8_t step;
 
     /* `keyword` is NULL, or a word such as "store" or "streams". The host searches for
@@ -84,13 +84,16 @@ enum loom_command_flag {
     LOOM_CMD_FAST = 1,     /* The command takes O(1) or O(log n) time. */
     LOOM_CMD_BLOCKING = 2, /* The command may call loom_block(). */
 
-    /* The next three flags declare an argument that is an absolute Unix time. Clients compute such
-     * a time from the system clock, which may have been stepped. The node that receives the command
+    /* The next two flags declare an argument that is an absolute Unix time. Clients compute such a
+     * time from the system clock, which may have been stepped. The node that receives the command
      * converts the argument to the clock of call->now_ms. The key must be argument 1. */
     LOOM_CMD_UNIXTIME_S = 4,  /* Argument 2 is a Unix time in seconds. */
     LOOM_CMD_UNIXTIME_MS = 8, /* Argument 2 is a Unix time in milliseconds. */
-    /* A Unix time may follow EXAT or PXAT, before any FIELDS keyword. */
-    LOOM_CMD_UNIXTIME_OPTION = 16,
+
+    /* The blocking command has the arguments "key [key ...] timeout", and uses only the first key
+     * that is ready, like BLPOP. A cluster may then try keys of different Raft groups one after
+     * another. */
+    LOOM_CMD_POPS_IN_ORDER = 16,
 
     /* The command calls other commands (script.h). It cannot be a subcommand, have
      * subcommands, or have LOOM_CMD_BLOCKING. */
@@ -107,15 +110,10 @@ enum loom_command_flag {
      * loom_string_edit() and loom_string_setrange_arg() fail. */
     LOOM_CMD_STRINGS = 64,
 
-    /* Each key is followed by its value, as in MSET. Either the pairs begin at argument 1, or
-     * argument 1 is their count. With LOOM_CMD_UNIXTIME_OPTION, the host looks for the time after
-     * the last value. */
-    LOOM_CMD_KEY_VALUE_PAIRS = 128,
-
     /* The command does not read the values of its keys, so the host does not prefetch values that
      * are in a storage backend (storage.h). If the command reads one anyway, it waits for the disk
      * while it holds its locks. */
-    LOOM_CMD_NO_VALUE_READ = 256,
+    LOOM_CMD_NO_VALUE_READ = 128,
 
     /* A cluster may split a call among the Raft groups or nodes of its keys, and merge the replies.
      * Each part has some of the keys with their steps, and all arguments before and after the keys.
@@ -129,8 +127,57 @@ enum loom_command_flag {
      * command must then only check the arguments, so that invalid ones change nothing.
      *
      * The keys must be one plain range with a negative `last`, and only a write may have a step.
-     * The command cannot have LOOM_CMD_KEY_VALUE_PAIRS, LOOM_CMD_BLOCKING or LOOM_CMD_SCRIPT. */
-    LOOM_CMD_SPLITS = 512
+     * The command cannot have LOOM_CMD_BLOCKING or LOOM_CMD_SCRIPT. */
+    LOOM_CMD_SPLITS = 256,
+
+    /* The remaining flags tell a source (source.h) what the command does with its keys. Without
+     * them, the host loads each missing key first, and stores each new string in the database. If
+     * the source writes, the host refuses a command that removes a key or sets an expiry time. */
+
+    /* The result does not depend on the row, so a missing key is not loaded, as for SET or DEL. */
+    LOOM_CMD_NO_LOAD = 512,
+    /* The write stores nothing, and its purpose is to delete keys, like GETDEL. A source with
+     * delete_rows deletes their rows too. With LOOM_CMD_NO_LOAD, the command must delete its keys
+     * unconditionally, because the row of a missing key is deleted as well. */
+    LOOM_CMD_DELETES = 1024,
+    /* The write changes only the expiry time, like GETEX, so the row stays as it is. If argument 2
+     * is an integer, it is the new time. */
+    LOOM_CMD_EXPIRY_ONLY = 2048,
+    /* The write always stores its values with an expiry time, like SETEX. A source that writes
+     * refuses it without loading anything. */
+    LOOM_CMD_SETS_EXPIRY = 4096,
+    /* The read replies with nothing but the string of its only key, or null, like GET. The host may
+     * then reply with a row that it has loaded but not cached, without calling run(). */
+    LOOM_CMD_LIKE_GET = 8192
+};
+
+/* These flags describe how an option changes a call. */
+enum loom_arg_flag {
+    /* The call depends on the old value, despite LOOM_CMD_NO_VALUE_READ and LOOM_CMD_NO_LOAD,
+     * like SET with IFEQ. */
+    LOOM_ARG_READS_VALUE = 1,
+    /* The call depends on whether the key exists, despite LOOM_CMD_NO_LOAD, like SET with NX. */
+    LOOM_ARG_TESTS_KEY = 2,
+    /* Every key needs both the read and the write permission of ACL, as in SET with GET. */
+    LOOM_ARG_NEEDS_READ_WRITE = 4,
+    LOOM_ARG_SETS_EXPIRY = 8, /* The call has LOOM_CMD_SETS_EXPIRY, like SET with EX. */
+    /* The option's first value is a Unix time, which the host converts as for LOOM_CMD_UNIXTIME_S.
+     * If a call has several such options, only the last one is converted. */
+    LOOM_ARG_UNIXTIME_S = 16,
+    LOOM_ARG_UNIXTIME_MS = 32
+};
+
+/* This struct describes an optional keyword of a command, such as "PXAT time". The host only looks
+ * for options, and run() must still parse and validate them.
+ *
+ * A command needs a table of options only if one of them has a flag. List the others too, so that
+ * the host can tell an option from a value. After a word that is not in the table, the host takes
+ * every argument with the name of an option for that option. */
+struct loom_command_option {
+    const char *name; /* The keyword in lowercase. Its case in a call is ignored. */
+    /* The number of arguments that follow the keyword, or LOOM_ANY_ARGC for all remaining ones. */
+    uint32_t n_values;
+    uint32_t flags; /* Bits of enum loom_arg_flag. */
 };
 
 /* This enum specifies how the host finds the amount of memory that a command needs. With any value
@@ -204,10 +251,10 @@ struct loom_acl {
     uint32_t categories;
     uint8_t first_key, other_keys; /* The enum loom_permission of key 0, and of all later keys. */
 
-    /* NULL, or lowercase option names separated by spaces. If one of them appears among the
-     * optional arguments, every key needs both the read and the write permission. SET uses
-     * "get". */
-    const char *read_write_options;
+    /* NULL, or the Redis commands whose work this command does, in lowercase and separated by
+     * spaces, such as "flushall config|set". A rule that denies one of them also denies this
+     * command and its subcommands. A rule that allows one of them does not allow it. */
+    const char *redis_commands;
 };
 
 /* These macros are used inside the initializer of a struct loom_command. LOOM_PERMS() sets the enum
@@ -245,6 +292,13 @@ struct loom_command {
      * of its reply after the change. It must write a longer reply first, and return without a
      * change if loom_reply_is_full(). The default of 0 is always safe. */
     uint32_t no_undo_argc;
+
+    /* The index of the first argument that may be an option. The default of 0 means the first one
+     * that the arity does not require. Options never begin before the end of counted keys. */
+    uint32_t first_option;
+    /* NULL, or the options, followed by a zeroed element. The command must have a key. */
+    const struct loom_command_option *options;
+
     /* The groups of key arguments. Unused groups are zeroed and come last. */
     struct loom_key_spec keys[LOOM_KEY_SPECS_MAX];
     /* For COMMAND DOCS: the Redis version that introduced the command, or NULL. */
@@ -627,8 +681,9 @@ static inline void loom_reply_set_len(struct loom_call *call, size_t position, e
 /* loom_reply_value() writes the key's string as one value of the reply, or a null if the key does
  * not exist. A large string is sent without being copied, and a later write to the key does not
  * affect the reply.
- * Returns: false if the key holds another type or its value cannot be read. An error is then
- * written as this one value, and the rest of the reply is kept. */
+ * Returns: false if the key holds another type. An error is then written as this one value, and the
+ * rest of the reply is kept. It also returns false if memory is lacking or the value cannot be
+ * read. That error replaces the whole reply, and loom_reply_is_full() returns true. */
 static inline bool loom_reply_value(struct loom_call *call, uint32_t key, enum loom_lookup mode)
 {
     return call->host->reply_value(call, key, mode);

@@ -30,6 +30,10 @@
 
 enum loom_edit { LOOM_EDIT_REDO, LOOM_EDIT_UNDO };
 
+/* A heap accounts an allocation with the size of its size class, plus this many bytes for the page
+ * that the allocator adds to a large one. */
+#define LOOM_HEAP_PADDING_BYTES(size) ((size) >= 16384 ? 4096u : 0u)
+
 /* A heap allocates the memory of one object and accounts it to the object's key. Pass the heap
  * itself as the first argument. The host owns it. Use it only during the call that received it. */
 struct loom_heap {

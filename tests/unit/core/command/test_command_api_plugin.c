@@ -68,9 +68,59 @@ Test(command_api_plugin, key_usage_changes_the_digest)
     cr_expect_neq(digest_of((struct loom_acl){.other_keys = LOOM_PERM_WRITE}), PLAIN_DIGEST);
 }
 
-Test(command_api_plugin, read_write_options_change_the_digest)
+Test(command_api_plugin, redis_commands_change_the_digest)
 {
-    cr_expect_neq(digest_of((struct loom_acl){.read_write_options = "get"}), PLAIN_DIGEST);
+    cr_expect_neq(digest_of((struct loom_acl){.redis_commands = "get"}), PLAIN_DIGEST);
+}
+
+static uint32_t digest_of_option(uint32_t flags)
+{
+    static struct loom_command_option options[2];
+    struct loom_command def = plain_def();
+
+    options[0] = (struct loom_command_option){"get", 0, flags};
+    def.options = options;
+    cr_assert_eq(register_def(def, sizeof def), 0, "%s", error.text);
+    return epoch_set_at(1)->digests[0];
+}
+
+Test(command_api_plugin, an_option_with_permissions_changes_the_digest)
+{
+    cr_expect_neq(digest_of_option(LOOM_ARG_NEEDS_READ_WRITE), PLAIN_DIGEST);
+}
+
+/* A later epoch must be able to add an option. */
+Test(command_api_plugin, other_options_keep_the_digest)
+{
+    cr_expect_eq(digest_of_option(LOOM_ARG_READS_VALUE), PLAIN_DIGEST);
+}
+
+Test(command_api_plugin, invalid_options_are_refused)
+{
+    struct loom_command def = plain_def();
+
+    def.options = (const struct loom_command_option[]){{"GET", 0, 0}, {0}};
+    expect_refusal(def, "the name of an option");
+    def.options = (const struct loom_command_option[]){{"get", 0, 2 * LOOM_ARG_UNIXTIME_MS}, {0}};
+    expect_refusal(def, "an option has a flag");
+    def.keys[0].access = 0;
+    expect_refusal(def, ".options requires a command with a key");
+}
+
+Test(command_api_plugin, the_use_of_keys_must_suit_the_command)
+{
+    struct loom_command def = plain_def();
+
+    def.keys[0].access = LOOM_KEY_UPDATE;
+    def.flags = LOOM_CMD_DELETES | LOOM_CMD_EXPIRY_ONLY;
+    expect_refusal(def, "exclude each other");
+    def.flags = LOOM_CMD_LIKE_GET;
+    expect_refusal(def, "LOOM_CMD_LIKE_GET requires");
+    def.flags = LOOM_CMD_POPS_IN_ORDER | LOOM_CMD_BLOCKING;
+    expect_refusal(def, "LOOM_CMD_POPS_IN_ORDER requires");
+    def.keys[0].access = LOOM_KEY_READ;
+    def.flags = LOOM_CMD_DELETES;
+    expect_refusal(def, "require a key that the command writes");
 }
 
 Test(command_api_plugin, invalid_acl_declarations_are_refused)
@@ -129,10 +179,8 @@ Test(command_api_plugin, a_step_and_splitting_need_one_open_range)
                  {0, {LOOM_KEY(LOOM_KEY_READ, 1), LOOM_KEYS_EVERY(LOOM_KEY_READ, 2, 3)}, "not a valid range"},
                  {0, {LOOM_KEYS_EVERY(LOOM_KEY_READ, 1, 3), LOOM_KEY(LOOM_KEY_READ, 2)}, ".step requires"},
                  {0, {{LOOM_KEY_READ, 1, -2, .step = 3}}, ".step requires"},
-                 {0, {{LOOM_KEY_READ, 2, -1, 1, .step = 3}}, ".step requires"},
                  {0, {{LOOM_KEY_READ, 1, -1, .step = 3, .keyword = "keys"}}, ".step requires"},
-                 {LOOM_CMD_STRINGS, {LOOM_KEYS_EVERY(LOOM_KEY_READ, 1, 3)}, ".step requires"},
-                 {LOOM_CMD_KEY_VALUE_PAIRS, {LOOM_KEYS_EVERY(LOOM_KEY_READ, 1, 3)}, ".step requires"},
+                 {LOOM_CMD_SCRIPT, {LOOM_KEYS_EVERY(LOOM_KEY_READ, 1, 3)}, ".step requires"},
                  {LOOM_CMD_SPLITS, {{0}}, "LOOM_CMD_SPLITS requires"},
                  {LOOM_CMD_SPLITS, {LOOM_KEYS(LOOM_KEY_READ, 1, 2)}, "LOOM_CMD_SPLITS requires"},
                  {LOOM_CMD_SPLITS, {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)}, "LOOM_CMD_SPLITS requires"},
