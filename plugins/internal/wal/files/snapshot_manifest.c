@@ -24,12 +24,12 @@ static const char hex[] = "0123456789abcdef";
 /* ---- encoding -------------------------------------------------------------------------------- */
 
 /* This output buffer is allocated large enough for the whole manifest and never grows. */
-struct text {
+struct manifest_text {
     char *at;
     size_t bytes, capacity;
 };
 
-static void LOOM_PRINTF(2, 3) manifest_append(struct text *text, const char *format, ...)
+static void LOOM_PRINTF(2, 3) manifest_append(struct manifest_text *text, const char *format, ...)
 {
     va_list args;
 
@@ -40,12 +40,12 @@ static void LOOM_PRINTF(2, 3) manifest_append(struct text *text, const char *for
     ASSERT(text->bytes < text->capacity);
 }
 
-static void text_hex(struct text *text, const void *from, size_t bytes)
+static void text_hex(struct manifest_text *text, const void *from, size_t bytes)
 {
     for (size_t i = 0; i < bytes; i++) manifest_append(text, "%02x", ((const uint8_t *)from)[i]);
 }
 
-static void add_group(struct text *text, const struct snapshot_group *g,
+static void add_group(struct manifest_text *text, const struct snapshot_group *g,
                       const struct snapshot_file *file)
 {
     manifest_append(text,
@@ -65,7 +65,7 @@ static void add_group(struct text *text, const struct snapshot_group *g,
 int snapshot_manifest_encode(const struct snapshot_cut *cut, const struct snapshot_file *files,
                              uint64_t taken_ms, struct loom_slice *ret)
 {
-    struct text text = {.capacity = 2 * TEXT_BYTES};
+    struct manifest_text text = {.capacity = 2 * TEXT_BYTES};
     struct snapshot_totals totals = {0};
 
     for (uint32_t i = 0; i < cut->n_groups; i++)
