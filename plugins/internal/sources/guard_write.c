@@ -114,8 +114,6 @@ static void note_removal(struct guarded_write *w, const struct store_key *key)
  * changed. A record with EFFECT_SAME_KEY only continues the patch of an object. */
 static void note_effect(struct guarded_write *w, const struct effect_record *record)
 {
-    const uint32_t new_values = 1u << EFFECT_STRING | 1u << EFFECT_DELTA | 1u << EFFECT_SPLICE |
-                                1u << EFFECT_LINK | 1u << EFFECT_NAMED;
     struct source *source = source_of(record->key, record->db);
     char name[SOURCE_KEY_MAX];
     struct store_key key;
@@ -124,9 +122,37 @@ static void note_effect(struct guarded_write *w, const struct effect_record *rec
     w->source = source;
     memcpy(name, record->key.data, record->key.len);
     store_key_make(w->call->store, slice_of(name, record->key.len), record->db, &key);
-    if (new_values >> record->kind & 1) note_new_value(w, &key);
-    else if (record->kind == EFFECT_DELETE && record->number == EFFECT_DELETED)
-        note_removal(w, &key);
+    switch ((enum effect_kind)record->kind) {
+    case EFFECT_STRING:
+    case EFFECT_DELTA:
+    case EFFECT_SPLICE:
+    case EFFECT_LINK:
+    case EFFECT_NAMED: note_new_value(w, &key); break;
+    case EFFECT_DELETE:
+        if (record->number == EFFECT_DELETED) note_removal(w, &key);
+        break;
+    /* Only strings are written to a source, and the other kinds change no single string. */
+    case EFFECT_PACKED:
+    case EFFECT_OBJECT:
+    case EFFECT_PATCH:
+    case EFFECT_PATCH_END:
+    case EFFECT_EXPIRY:
+    case EFFECT_SWAP:
+    case EFFECT_FLUSH:
+    case EFFECT_METADATA_ADD:
+    case EFFECT_METADATA_REMOVE:
+    case EFFECT_WAITER_ADD:
+    case EFFECT_WAITER_RETRY:
+    case EFFECT_WAITER_REMOVE:
+    case EFFECT_UPLOAD_CHUNK:
+    case EFFECT_UPLOAD:
+    case EFFECT_TOKEN:
+    case EFFECT_ELEMENTS_EXPIRED:
+    case EFFECT_EPOCH:
+    case EFFECT_EVENT:
+    case EFFECT_SESSION:
+    case EFFECT_REPLY: break;
+    }
 }
 
 /* ---- the cached keys ------------------------------------------------------------------------- */

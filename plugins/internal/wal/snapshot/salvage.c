@@ -209,7 +209,7 @@ static void replay_keyed(const struct salvage *s, struct version *v,
 {
     struct unpack body = unpack_of(record->body);
 
-    switch (record->kind) {
+    switch ((enum effect_kind)record->kind) {
     case EFFECT_STRING: version_set(v, VERSION_PLAIN, record->body); break;
     case EFFECT_PACKED:
         unpack_slice(&body, unpack_u8(&body) + 1u); /* The type precedes the value. */
@@ -225,8 +225,28 @@ static void replay_keyed(const struct salvage *s, struct version *v,
     case EFFECT_LINK: replay_link(s, v, &body); break;
     case EFFECT_OBJECT:
     case EFFECT_DELETE: version_clear(v, VERSION_PLAIN); break;
-    case EFFECT_NAMED: version_clear(v, VERSION_UNKNOWN); break; /* Only a cluster has uploads. */
-    default: break;
+    case EFFECT_NAMED:
+        version_clear(v, VERSION_UNKNOWN);
+        break; /* Only a cluster has uploads. */
+    /* replay_payload() handles the next two kinds. The others change no string or packed value. */
+    case EFFECT_SWAP:
+    case EFFECT_FLUSH:
+    case EFFECT_PATCH:
+    case EFFECT_PATCH_END:
+    case EFFECT_EXPIRY:
+    case EFFECT_METADATA_ADD:
+    case EFFECT_METADATA_REMOVE:
+    case EFFECT_WAITER_ADD:
+    case EFFECT_WAITER_RETRY:
+    case EFFECT_WAITER_REMOVE:
+    case EFFECT_UPLOAD_CHUNK:
+    case EFFECT_UPLOAD:
+    case EFFECT_TOKEN:
+    case EFFECT_ELEMENTS_EXPIRED:
+    case EFFECT_EPOCH:
+    case EFFECT_EVENT:
+    case EFFECT_SESSION:
+    case EFFECT_REPLY: break;
     }
 }
 
