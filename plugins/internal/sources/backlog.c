@@ -108,6 +108,10 @@ static void backlog_remove(struct source *source, struct backlog_item *item)
     TAILQ_REMOVE(&source->backlog.by_age, item, by_age);
     if (item->taker == NULL) TAILQ_REMOVE(list_of_item(source, item), item, in_list);
     mem_free(MEM_BACKGROUND, item);
+    /* A remainder in these sums would refuse writes or loads forever. */
+    ASSERT(source->backlog.by_name.n != 0 ||
+           (source->backlog.bytes == 0 && source->backlog.n_former == 0 &&
+            source->backlog.n_stuck == 0 && TAILQ_EMPTY(&source->backlog.by_age)));
 }
 
 void backlog_note_entry(const struct partition *p, const loom_entry *e, bool is_removed)
@@ -123,15 +127,15 @@ void backlog_note_entry(const struct partition *p, const loom_entry *e, bool is_
 
     if (is_removed && item != NULL) backlog_remove(source, item);
     if (!is_removed) {
-        uint64_t bytes =
-            sizeof *item + sizeof *e + 2 * name.len + value_bytes((loom_entry *)(uintptr_t)e);
+        uint32_t bytes = (uint32_t)(sizeof *item + sizeof *e + 2 * name.len +
+                                    value_bytes((loom_entry *)(uintptr_t)e));
 
         /* An idle writer does not look for changes of the leadership. */
         if (source->backlog.by_name.n == 0 && !partition_is_led(p))
             workers_wake_one(&source->idle_writers);
         if (item == NULL) item = backlog_add(source, name, p->index);
         STORE_RELAXED(source->backlog.bytes, source->backlog.bytes + bytes - item->bytes);
-        item->bytes = (uint32_t)bytes;
+        item->bytes = bytes;
         set_former(source, item, owner.is_former);
         /* A follower cannot see whether the versions of a busy key are being stored. */
         if (!partition_is_led(p)) restart_age(source, item);
@@ -228,6 +232,7 @@ static bool take_from_list(struct worker_thread *worker, enum backlog_list list,
                 !fits_batch(worker, item) ||
                 (taken = worker_add_item(worker, slice_of(item->name, item->name_bytes))) == NULL)
                 return true;
+            ASSERT(item->taker == NULL && queue == list_of_item(source, item));
             TAILQ_REMOVE(queue, item, in_list);
             item->taker = worker;
             taken->since_ms = item->since_ms;
@@ -332,6 +337,7 @@ void backlog_release(struct worker_thread *worker)
         source->backlog.retry_batch = 2 * worker->n_items;
     /* A write-through must get several attempts before its client stops waiting. */
     if (pause_ms > source->settings.timeout_ms / 4) pause_ms = source->settings.timeout_ms / 4;
+    ASSERT(source->backlog.n_retrying > 0);
     source->backlog.n_retrying--;
     source->backlog.n_failed_retries = has_progress ? 0 : source->backlog.n_failed_retries + 1;
     source->backlog.due_ms[BACKLOG_FAILED] = has_progress ? 0 : now_ms + pause_ms;

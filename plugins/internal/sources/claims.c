@@ -161,6 +161,7 @@ void claims_cancel_all(const struct partition *p, int db)
 
 static void remove_first_contender(struct key_note *note)
 {
+    ASSERT(note->n_nodes > 0);
     memmove(note->nodes, note->nodes + 1, --note->n_nodes * sizeof *note->nodes);
     note->free_since_ms = 0;
 }

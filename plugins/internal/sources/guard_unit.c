@@ -186,6 +186,7 @@ static bool keep_only_write(struct guarded_unit *unit)
 
 bool guarded_unit_end(struct guarded_unit *unit)
 {
+    ASSERT(guarded_unit == unit);
     guarded_unit = NULL;
     /* Two units could otherwise each write a row that depends on the old value of the other. */
     if (unit->source != NULL && unit->has_old_row && *unit->refusal == '\0')

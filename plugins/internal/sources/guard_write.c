@@ -78,7 +78,12 @@ static void add_pending_write(struct guarded_write *w, const struct store_key *k
     if (w->rc == 0) check_in_flight(w, key, &state.key, &old);
     if (w->rc == 0) check_backlog(w, found == 0 || value.len > old.value.len ? value.len + 1 : 0);
     if (write.version <= old.version) write.version = old.version + 1;
-    if (w->rc == 0) w->rc = pending_write_put(&state.key, &write);
+    if (w->rc != 0) return;
+    /* A write-through neither replaces another command's write, nor is replaced by one. */
+    ASSERT(old.version == 0 || (old.flags & PENDING_OPEN) ||
+           !(is_through || (old.flags & PENDING_THROUGH)));
+    ASSERT(write.version > old.version);
+    w->rc = pending_write_put(&state.key, &write);
     if (w->rc == 0 && !is_through) backlog_note_written(w->source, &state.key, write.version);
 }
 

@@ -72,6 +72,7 @@ struct job *job_confirm(struct source *source, struct loom_slice name, uint64_t 
 
 void job_finish(struct job *job, enum job_outcome outcome, const char *error)
 {
+    ASSERT(job->outcome == JOB_UNFINISHED && outcome != JOB_UNFINISHED);
     if (job->is_load) index_remove(&job->source->loads, &job->node);
     job->outcome = outcome;
     snprintf(job->error, sizeof job->error, "%s", error);
@@ -89,12 +90,15 @@ void job_finish_all(struct job_queue *queue)
 
 void job_release(struct job *job)
 {
+    ASSERT(job->n_refs > 0);
     if (--job->n_refs > 0) return;
+    ASSERT(job->outcome != JOB_UNFINISHED); /* An unfinished job is still in a queue. */
     mem_free(MEM_BUFFER, job->value);
     if (job->n_watchers == 0) mem_free(MEM_BACKGROUND, job);
 }
 
 void job_unwatch(struct job *job)
 {
+    ASSERT(job->n_watchers > 0);
     if (--job->n_watchers == 0 && job->n_refs == 0) mem_free(MEM_BACKGROUND, job);
 }

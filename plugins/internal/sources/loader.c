@@ -245,6 +245,7 @@ static void call_load(struct worker_thread *worker)
     SOURCE_COUNT(source, load_ns, clock_monotonic_ns() - start_ns);
     ITEMS_EACH (item, worker) n_found += item->result == ITEM_FOUND;
     pthread_mutex_lock(&sources.lock);
+    ASSERT(source->n_loading > 0);
     source->n_loading--;
     if (n_found != 0) source->row_bytes = worker->found_bytes / n_found;
     breaker_record(worker);

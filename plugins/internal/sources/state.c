@@ -273,6 +273,8 @@ int pending_write_add_flag(const struct store_key *state, enum pending_flag flag
 {
     loom_entry *e = partition_find(state, STORE_PEEK);
     char *at;
+
+    ASSERT(e != NULL && value_bytes(e) >= PENDING_HEAD_BYTES);
     int rc = partition_edit_range(state, e, value_bytes(e), PENDING_FLAGS_OFFSET, 1, &at);
 
     if (rc != 0) return rc;

@@ -22,6 +22,9 @@ static void select_row(struct work_item *item, bool stores)
     if (!state_key_parse(item->key, STATE_PENDING, &owner)) return;
     item_set_row(item, owner.id);
     if (!stores) return;
+    ASSERT(item->write.version != 0 && !(item->write.flags & PENDING_DEAD));
+    ASSERT(item->is_first_attempt || (item->write.flags & PENDING_RETRIED) ||
+           item_replied(item, "OK")); /* This is the leader's reply to the announcement. */
     item->row.value = item->write.value.data;
     item->row.value_bytes = item->write.value.len;
     item->row.version = item->write.version;
