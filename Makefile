@@ -138,7 +138,7 @@ fuzz:
 	@scripts/setup fuzz
 	@scripts/fuzz $(SECONDS_EACH)
 
-## lint       Check for gcc and clang warnings, and run cppcheck and the style checks.
+## lint       Check for gcc and clang warnings, and run the linters and the style checks.
 lint: | setup-lint
 	@scripts/lint
 

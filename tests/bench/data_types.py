@@ -252,7 +252,7 @@ def score_of(k):
     return k * 2654435761 % 10**8
 
 
-SIZED = {  # type: (payload bytes, insert command, arguments for element k, {operation: commands})
+SIZED = {  # Each type has (payload bytes, insert command, arguments for element k, {operation: commands})
     "hash": (28, "HSET", lambda k: (b"field:%08d" % k, b"value:%08d" % k),
              {"HGET": ["HGET {key} field:{k:08}"], "HSET, HDEL": ["HSET {key} other:{k:08} value:{k:08}",
                                                                   "HDEL {key} other:{k:08}"]}),

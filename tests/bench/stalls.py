@@ -14,7 +14,6 @@ import sys
 import time
 
 import durable
-import servers
 from load import progress
 from report import at_most, table
 from servers import Server

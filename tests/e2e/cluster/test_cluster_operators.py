@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from kit.cluster import Cluster, lead, status
+from kit.cluster import Cluster, status
 from kit.durable import save
 from kit.loomctl import ctl, rows
 from kit.until import until

@@ -23,6 +23,7 @@ if [ -d $data/restoring ]; then
     find $data -mindepth 1 -maxdepth 1 ! -name lost+found ! -name restoring -exec rm -r {} +
     rm -r $data/restoring
 fi
+# shellcheck disable=SC2010 # Any other name means data, whatever characters it has.
 if ls -A $data | grep -qvxF lost+found; then
     echo "restore skipped: the volume has data"
     exit

@@ -8,7 +8,7 @@ It serves A, AAAA, SRV, PTR, SOA and NS over UDP and TCP, from a Zone object or 
      "endpoints":[{"hostname":"loomcache-0","ip":"10.0.0.2","ready":true}]}]}
 Standalone: k8sdns.py --listen 127.0.0.1:5353 --file zone.json (faults: "fault":"drop"|"servfail"|"truncate"|"delay:ms")
 It needs only the standard library."""
-import argparse, ipaddress, json, os, random, socket, socketserver, struct, sys, threading, time
+import argparse, ipaddress, json, os, random, socket, socketserver, struct, threading, time
 
 A, NS, SOA, PTR, AAAA, SRV, OPT, ANY = 1, 2, 6, 12, 28, 33, 41, 255
 
