@@ -11,7 +11,7 @@
 #   sim_cache/*.c               The simulator of cache mode, with the same arguments.       sim_cache
 #   kit/*.c                     Helpers that are linked into the test programs above.
 #   fuzz/fuzz_<x>.c             A libFuzzer program in the fuzz preset. Other presets replay
-#                               fuzz/corpus/<x>/. The kit and the simulator are linked in.
+#                               fuzz/corpus/<x>/. The kit, the simulator and fuzz/<x>/*.c are linked in.
 #   ../examples/check           Builds the examples against an installed prefix.            examples
 #
 # Every entry has the label of its stage: quick, slow or long. Criterion tests whose names begin with SLOW_ or LONG_
@@ -81,7 +81,9 @@ if(LOOM_FUZZ)
     file(GLOB fuzzers CONFIGURE_DEPENDS fuzz/fuzz_*.c)
     foreach(source IN LISTS fuzzers)
         cmake_path(GET source STEM name)
-        add_executable(${name} ${source})
+        string(REPLACE fuzz_ "" subject ${name})
+        file(GLOB parts CONFIGURE_DEPENDS fuzz/${subject}/*.c)
+        add_executable(${name} ${source} ${parts})
         target_link_libraries(${name} PRIVATE loom_sim)
         target_link_options(${name} PRIVATE -fsanitize=fuzzer -rdynamic) # Plugins need the fuzzer's hooks.
         add_dependencies(fuzzers ${name})
@@ -196,7 +198,8 @@ file(GLOB fuzzers CONFIGURE_DEPENDS fuzz/fuzz_*.c)
 foreach(source IN LISTS fuzzers)
     cmake_path(GET source STEM name)
     string(REPLACE fuzz_ "" subject ${name})
-    add_executable(replay_${subject} ${source} fuzz/replay.c)
+    file(GLOB parts CONFIGURE_DEPENDS fuzz/${subject}/*.c)
+    add_executable(replay_${subject} ${source} ${parts} fuzz/replay.c)
     target_link_libraries(replay_${subject} PRIVATE loom_sim)
     loom_test(fuzz_corpus_${subject} quick 120
               replay_${subject} ${CMAKE_CURRENT_SOURCE_DIR}/fuzz/corpus/${subject})

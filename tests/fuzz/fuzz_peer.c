@@ -6,9 +6,13 @@
  *
  *   byte 0   bit 0: the peers help the node to become the leader of its groups
  *            bit 1: the peers first announce the leaders, and the node's clients send them requests
+ *            bit 2: the node is in cache mode instead (peer/cache_nodes.c)
  *   rest     messages: u8 type | u8 index of the recorded message | u8 flags | mutations
  *            flags: bits 0 to 2 number of mutations, bit 3 use another peer, bits 4 to 7 elapsed time
  *            mutation: u8 operation | u8 position | u8 value
+ *
+ * The types after the recorded ones are the samples of peer/samples.c. Before the first input, each type is delivered
+ * unchanged in both modes. The program fails unless that reaches every row of the tables of messages (node/dispatch.h).
  *
  * A Raft message that contradicts committed entries must stop the node, so this file lists those fatal errors as
  * expected. Any other fatal error is a bug.
@@ -24,10 +28,13 @@
 #include "core/base/mem.h"
 #include "core/command/command.h"
 #include "core/protocol/inline.h"
+#include "plugins/internal/cluster/cache/cache_private.h"
+#include "plugins/internal/cluster/node/node_layer.h"
 #include "plugins/internal/cluster/transport/message.h"
 #include "plugins/internal/keyspace/keyspace.h"
 #include "plugins/internal/wal/state/dedup.h"
 #include "plugins/internal/wal/write/submit_queue.h"
+#include "tests/fuzz/peer/peer_fuzz.h"
 #include "tests/kit/commands_kit.h"
 #include "tests/kit/scratch.h"
 #include "tests/sim/sim_private.h"
@@ -42,14 +49,8 @@ int LLVMFuzzerInitialize(int *argc, char ***argv);
 #define BEAT_BYTES 45u                         /* of a RAFT_APPEND without entries */
 #define TURNS_MAX 64
 #define PEERS 4
+#define CACHE_MODE_BIT 4
 
-struct message {
-    uint8_t kind;
-    uint32_t from; /* which peer */
-    uint16_t stream;
-    size_t bytes;
-    char *at;
-};
 static struct sort {
     struct message kept[KEPT];
     size_t n;
@@ -67,7 +68,7 @@ static struct hello {
 
 static struct message output; /* the last one, for whoever looks into a finding */
 
-static void must(bool holds, const char *what, const char *why)
+void must(bool holds, const char *what, const char *why)
 {
     if (holds) return;
     fprintf(stderr, "broken promise: %s: %s\nafter a message of kind %u, stream %u, %zu bytes:", what, why, output.kind,
@@ -75,6 +76,68 @@ static void must(bool holds, const char *what, const char *why)
     for (size_t i = 0; i < output.bytes && i < 64; i++) fprintf(stderr, " %02x", (uint8_t)output.at[i]);
     fprintf(stderr, "\n");
     abort();
+}
+
+/* ---- the rows that were reached ---------------------------------------------------------------- */
+
+#define ROWS_MAX 128
+static const struct peer_row *const tables_of_modes[] = {replicated_messages, cache_messages};
+static bool is_reached[2][ROWS_MAX];
+
+bool deliver(struct cluster *c, uint32_t peer, const struct message *m, const bool *is_broken)
+{
+    char *copy = memcpy(malloc(m->bytes > 0 ? m->bytes : 1), m->at, m->bytes); /* ASan sees a read beyond it. */
+    const struct peer_message received = {c, &c->transport->peers[peer], m->kind, m->stream,
+                                          .payload = {copy, m->bytes}};
+    bool is_cache = cluster_is_cache(c);
+    const struct peer_row *row = dispatch_find(tables_of_modes[is_cache], &received);
+    bool is_handled = row != NULL && dispatch_accepts(row, &received) &&
+                      (row->handle != dispatch_broadcast || c->node->listeners[row->subtype].receive != NULL);
+    struct error error = {0};
+
+    output = *m;
+    int rc = (is_cache ? cache_frame : cluster_frame)(c, peer, m->kind, m->stream, received.payload, clock_boot_ms(),
+                                                      &error);
+
+    if (!*is_broken) {
+        /* In cache mode, an I/O thread finds the invalid commands, and the next frame closes the link. */
+        must(rc == 0 || rc == LOOM_E_INVALID || (is_cache && rc == LOOM_E_IO), "a message closes a link, nothing else",
+             error.text);
+        must(rc == 0 || error.text[0] != 0, "a link is closed with a sentence", error.text);
+    }
+    if (is_handled && rc == 0) is_reached[is_cache][row - tables_of_modes[is_cache]] = true;
+    free(copy);
+    output = (struct message){0};
+    return rc == 0;
+}
+
+static bool has_row(uint8_t kind, int subtype)
+{
+    for (const struct peer_row *row = replicated_messages; row->handle != NULL; row++)
+        if (row->kind == kind && (kind != LINK_BROADCAST || row->subtype == subtype)) return true;
+    return false;
+}
+
+static void reach_all_rows(void)
+{
+    size_t n_missed = 0;
+
+    for (uint8_t kind = LINK_HELLO + 1; kind < LINK_KINDS; kind++) must(has_row(kind, 0), "every kind has a row", "");
+    for (int topic = 0; topic < BROADCAST_TOPICS; topic++)
+        must(has_row(LINK_BROADCAST, topic), "every topic has a row", "");
+    must(n_known + samples_count() <= 256, "one byte selects the type of a message", "");
+    for (size_t type = 0; type < n_known + samples_count(); type++)
+        LLVMFuzzerTestOneInput((const uint8_t[]){0, (uint8_t)type, 0, 0}, 4);
+    for (size_t i = 0; i < samples_count(); i++)
+        LLVMFuzzerTestOneInput((const uint8_t[]){CACHE_MODE_BIT, (uint8_t)(CACHE_FUZZ_ROWS + i), 0, 0}, 4);
+    for (size_t mode = 0; mode < 2; mode++)
+        for (size_t i = 0; tables_of_modes[mode][i].handle != NULL; i++) {
+            if (is_reached[mode][i]) continue;
+            fprintf(stderr, "no valid message reaches %s in %s mode\n", tables_of_modes[mode][i].name,
+                    mode ? "cache" : "replicated");
+            n_missed++;
+        }
+    must(n_missed == 0, "the fuzzer reaches every row", "add a sample to tests/fuzz/peer/samples.c");
 }
 
 /* ---- what is kept of a real cluster ------------------------------------------------------------ */
@@ -144,6 +207,8 @@ static void prepare(void)
     mkdir(scratch_dir(), 0700);
     mkdir(origin.dir, 0700);
     atexit(scratch_close);
+    listeners_prepare();
+    reach_all_rows();
 }
 
 /* ---- a node of it ------------------------------------------------------------------------------ */
@@ -151,15 +216,15 @@ static void prepare(void)
 struct run {
     struct sim sim;
     struct sim_result result;
-    const uint8_t *at, *end;
+    struct input in;
     struct sim_node *node;
     uint32_t peers[PEERS];      /* what they are to the node */
     struct session sessions[3]; /* of its own clients */
+    struct settings_protocol settings;
     bool helpful;
 };
 
 static uint64_t on_clock(void *arg) { return ((struct sim *)arg)->now_us; }
-static uint8_t byte(struct run *run) { return run->at < run->end ? *run->at++ : 0; }
 
 static void connect_to(struct run *run, uint32_t i)
 {
@@ -185,22 +250,11 @@ static bool known_end(const char *why)
 /* say - false: the node is no more. */
 static bool say(struct run *run, uint32_t from, uint8_t kind, uint16_t stream, const char *at, size_t bytes)
 {
-    char *copy = malloc(bytes > 0 ? bytes : 1); /* of exactly its size */
-    struct error error = {0};
-    int rc;
+    const struct message m = {kind, from, stream, bytes, (char *)at};
+    bool stays_open = deliver(run->node->cluster, run->peers[from], &m, &run->node->broken);
 
-    memcpy(copy, at, bytes);
-    output = (struct message){kind, from, stream, bytes, copy};
-    rc = cluster_frame(run->node->cluster, run->peers[from], kind, stream, slice_of(copy, bytes), clock_boot_ms(),
-                       &error);
-    if (!run->node->broken) {
-        must(rc == 0 || rc == LOOM_E_INVALID, "a message closes a link, nothing else", error.text);
-        must(rc == 0 || error.text[0] != 0, "a link is closed with a sentence", error.text);
-    }
-    free(copy);
-    output = (struct message){0};
     if (run->node->broken) return false;
-    if (rc == 0) return true;
+    if (stays_open) return true;
     cluster_link_down(run->node->cluster, run->peers[from], clock_boot_ms());
     connect_to(run, from);
     return true;
@@ -255,6 +309,7 @@ static void turn(struct run *run, uint64_t ms)
 {
     run->sim.now_us += ms * 1000;
     if (!run->node->broken) node_turn(run->node);
+    if (!run->node->broken) settings_protocol_tick(&run->settings);
     if (!run->node->broken) node_sync(run->node);
     run->sim.n_heap = 0; /* what it wants to be woken for: here, all turns are ours */
     run->node->turn_due = run->node->sync_due = false;
@@ -272,13 +327,13 @@ static uint64_t number_at(const char *at, size_t bytes)
 }
 
 /* spoil - numbers are little-endian, of 1 to 8 bytes, anywhere. */
-static void spoil(struct run *run, struct message *m)
+static void spoil(struct input *in, struct message *m)
 {
-    uint8_t how = byte(run), what;
-    size_t where = byte(run), left, width;
+    uint8_t how = input_byte(in), what;
+    size_t where = input_byte(in), left, width;
     uint64_t value;
 
-    what = byte(run);
+    what = input_byte(in);
     if (how & 128) where = where * m->bytes / 256; /* anywhere; else near the beginning */
     if (where >= m->bytes) where = m->bytes > 0 ? m->bytes - 1 : 0;
     left = m->bytes - where;
@@ -314,20 +369,38 @@ static void spoil(struct run *run, struct message *m)
     }
 }
 
+struct message mutate(struct input *in, const struct message *original, uint64_t *ret_ms)
+{
+    uint8_t how = input_byte(in);
+    struct message m = *original;
+
+    m.at = memcpy(calloc(1, m.bytes + 8 * 64 + 8), original->at, m.bytes);
+    for (uint8_t i = 0; i < (how & 7); i++) spoil(in, &m);
+    m.from += how >> 3 & 1;
+    *ret_ms = how >> 4 == 15 ? 400 : how >> 4;
+    return m;
+}
+
 static bool repeat(struct run *run)
 {
-    const struct sort *sort = &sorts[known[byte(run) % n_known]];
-    const struct message *original = &sort->kept[byte(run) % (sort->n < KEPT ? sort->n : KEPT)];
-    uint8_t how = byte(run);
-    struct message m = *original;
-    bool lives;
+    size_t type = input_byte(&run->in) % (n_known + samples_count()), index = input_byte(&run->in);
+    struct message original;
+    char at[SAMPLE_BYTES];
+    uint64_t ms;
 
-    m.at = calloc(1, m.bytes + 8 * 64 + 8);
-    memcpy(m.at, original->at, m.bytes);
-    for (uint8_t i = 0; i < (how & 7); i++) spoil(run, &m);
-    lives = say(run, (m.from + (how >> 3 & 1)) % PEERS, m.kind, m.stream, m.at, m.bytes);
+    if (type < n_known) {
+        const struct sort *sort = &sorts[known[type]];
+
+        original = sort->kept[index % (sort->n < KEPT ? sort->n : KEPT)];
+    } else {
+        original = sample_message(type - n_known, run->node->cluster, run->peers[index % PEERS], at);
+        original.from = index % PEERS;
+    }
+    struct message m = mutate(&run->in, &original, &ms);
+    bool lives = say(run, m.from % PEERS, m.kind, m.stream, m.at, m.bytes);
+
     free(m.at);
-    if (lives) turn(run, how >> 4 == 15 ? 400 : how >> 4);
+    if (lives) turn(run, ms);
     return lives && !run->node->broken;
 }
 
@@ -397,17 +470,22 @@ static void start(struct run *run)
     memcpy(run->node->dir, origin.dir, sizeof origin.dir);
     node_start(run->node);
     must(run->result.wrong[0] == 0, "it starts", run->result.wrong);
+    open_lenient_settings(&run->settings, run->node->cluster);
+    listeners_attach(run->node->cluster);
+    node_turn(run->node); /* As on the cluster bus, the timers run before the first peer connects. */
     for (uint32_t i = 0; i < PEERS; i++) connect_to(run, i);
 }
 
 static void stop(struct run *run)
 {
     for (uint32_t i = 0; i < PEERS; i++) cluster_link_down(run->node->cluster, run->peers[i], clock_boot_ms());
+    settings_protocol_close(&run->settings);
     node_forget(run->node);
     for (size_t i = 0; i < 3; i++) session_close(&run->sessions[i]);
     free(run->sim.heap);
     random_simulate(NULL);
     clock_simulate(NULL, NULL, 0);
+    listeners_detach();
     must(run->result.wrong[0] == 0 || known_end(run->result.wrong), "nonsense does not end a node", run->result.wrong);
 }
 
@@ -427,8 +505,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (capture == NULL) prepare();
     if (size < 4) return 0;
     memset(&run, 0, sizeof run);
-    run.at = data + 1;
-    run.end = data + size;
+    run.in = (struct input){data + 1, data + size};
+    if (data[0] & CACHE_MODE_BIT) {
+        cache_nodes_run(&run.in);
+        return 0;
+    }
     start(&run);
     run.helpful = data[0] & 1;
     for (int i = 0; run.helpful && i < 12; i++) turn(&run, 100);
@@ -437,7 +518,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         ask(&run);
         turn(&run, 5);
     }
-    for (int i = 0; i < TURNS_MAX && run.at < run.end; i++)
+    for (int i = 0; i < TURNS_MAX && run.in.at < run.in.end; i++)
         if (!repeat(&run)) break;
     if (!run.node->broken) turn(&run, 100);
     stop(&run);
