@@ -53,6 +53,7 @@ static bool earlier_grants_have_expired(const struct cache_mode *cache, uint64_t
 
 static void admit_self(struct cache_mode *cache, uint64_t now_ms)
 {
+    ASSERT(earlier_grants_have_expired(cache, now_ms)); /* Rules 2 and 9. */
     set_own_flag(cache, CACHE_ADMITTED, true);
     /* The previous process may have granted any term that the other voters know. */
     if (cache->granted_term < cache->newest_generations[cache->n_groups])
@@ -196,7 +197,8 @@ void cache_update_eligibility(struct cache_mode *cache, uint64_t now_ms)
     set_own_flag(cache, CACHE_MISCONFIGURED,
                  LOAD_RELAXED(cache->cluster->groups->record.has_failed));
     set_own_flag(cache, CACHE_STARTED, has_no_grants || (self->flags & CACHE_ADMITTED));
-    if (!(self->flags & CACHE_ADMITTED) && has_majority(cache, true, now_ms))
+    /* Correct peers agree only after the wait, but the rules must not depend on that. */
+    if (!(self->flags & CACHE_ADMITTED) && has_no_grants && has_majority(cache, true, now_ms))
         admit_self(cache, now_ms);
     set_own_flag(cache, CACHE_REACHES_ALL, reaches_all(cache, now_ms, awaited, sizeof awaited));
     if (has_majority(cache, false, now_ms)) {

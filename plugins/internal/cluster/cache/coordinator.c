@@ -331,6 +331,47 @@ static void update_record(struct cache_mode *cache, uint64_t now_ms)
     pthread_mutex_unlock(&c->lock);
 }
 
+static bool has_suspended_member(const struct cache_table *table)
+{
+    for (uint32_t i = 0; i < table->n_members; i++)
+        if (table->members[i].is_suspended) return true;
+    return false;
+}
+
+/* assert_voter_change() checks the coordinator's own draft against the rules of README.md. The
+ * tables of peers are not checked, because this node may have missed the versions in between. */
+static void assert_voter_change(struct cache_mode *cache, uint64_t now_ms)
+{
+    const struct cache_table *draft = &cache->draft;
+    uint32_t n_added = 0, n_removed = 0;
+
+    for (const struct cache_member *m = draft->members; m < draft->members + draft->n_members;
+         m++) {
+        const struct cache_member *old = cache_table_find(&cache->table, m->id);
+
+        if (m->is_voter == (old != NULL && old->is_voter)) continue;
+        n_added += m->is_voter;
+        n_removed += !m->is_voter;
+        if (m->is_suspended) {
+            ASSERT(cache->table.n_voters == CACHE_SUSPEND_AT_VOTERS); /* Rule 11. */
+        } else if (!m->is_voter) {
+            /* Rule 10: a lost voter stays while it is listed. */
+            ASSERT(member_has(cache, m, 0, now_ms) || !member_is_listed(cache, m) ||
+                   scale_excludes(&cache->scale, m->name));
+        } else if (old == NULL || !old->is_suspended) {
+            ASSERT(!has_suspended_member(draft)); /* Rule 11. */
+            /* Rule 10: an unlisted node votes only in a small set. */
+            ASSERT(!member_has(cache, m, CACHE_UNLISTED, now_ms) ||
+                   draft->n_voters <= voters_max_with_unlisted(cache));
+        }
+    }
+    /* Rule 6: one voter changes, after the leases of the previous set have expired. */
+    ASSERT(n_added + n_removed <= 1 &&
+           draft->n_voters == cache->table.n_voters + n_added - n_removed);
+    ASSERT(n_added + n_removed == 0 ||
+           (cache->confirmed_ms != 0 && now_ms >= cache->confirmed_ms + cache_grant_ms(cache)));
+}
+
 static void update_table(struct cache_mode *cache, uint64_t now_ms)
 {
     /* After a pause of this node, the other nodes only seem to be silent. */
@@ -341,6 +382,7 @@ static void update_table(struct cache_mode *cache, uint64_t now_ms)
 
     if (is_confirmed && now_ms >= cache->confirmed_ms + cache_grant_ms(cache))
         change_one_voter(cache, now_ms);
+    assert_voter_change(cache, now_ms);
     if (is_confirmed) update_record(cache, now_ms);
     assign_groups(cache, now_ms);
     if (cache->draft.n_voters > 0) commit_draft(cache);
@@ -375,7 +417,10 @@ uint64_t cache_bootstrap_id(const struct cache_mode *cache, struct cache_table *
 void cache_form(struct cache_mode *cache, bool is_forced, uint64_t now_ms)
 {
     struct cache_table *draft = &cache->draft;
+    const uint8_t needed = CACHE_STARTED | CACHE_REACHES_ALL;
 
+    /* Rule 8. The other nodes that it requires can only be judged by their own replies. */
+    ASSERT(is_forced || (cache->nodes[CACHE_SELF].flags & needed) == needed);
     if (is_forced || cache->table.n_voters > 0)
         LOG_WARN("cluster", "forming a new, empty cluster: %s",
                  is_forced ? "an operator has forced it"

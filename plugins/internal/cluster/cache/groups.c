@@ -33,6 +33,10 @@ void cache_publish_lease(struct cache_mode *cache, uint32_t index)
     cache->groups[index].generation = lease->generation;
     cache->groups[index].until_ms = lease->until_ms;
     update_usable(cache, index);
+    /* Rules 4 and 5: commands use the group only within its lease, and only with its own keys. */
+    ASSERT(!cache_may_use(cache, index, lease->until_ms));
+    ASSERT(cache->groups[index].stored_generation == lease->generation ||
+           !cache_may_use(cache, index, 0));
     pthread_mutex_unlock(&cache->lock);
 }
 

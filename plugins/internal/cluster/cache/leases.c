@@ -23,6 +23,15 @@ static bool may_grant(const struct cache_mode *cache, const struct cache_heartbe
            (h->term == cache->granted_term && (is_renewal || h->generations[group] == h->term));
 }
 
+/* The numbers of the rules are those of README.md. No message can violate these assertions. */
+static void assert_may_grant(const struct cache_mode *cache, const struct cache_grant *grant,
+                             uint64_t process, uint64_t now_ms)
+{
+    ASSERT(grant->process == process || now_ms >= grant->until_ms); /* Rule 1. */
+    ASSERT(now_ms >= cache->started_ms + cache_grant_ms(cache));    /* Rule 2. */
+    ASSERT(cache->nodes[CACHE_SELF].flags & CACHE_ADMITTED);        /* Rule 7. */
+}
+
 void cache_grant(struct cache_mode *cache, const struct cache_heartbeat *h, uint64_t now_ms,
                  struct cache_grants *ret)
 {
@@ -43,6 +52,7 @@ void cache_grant(struct cache_mode *cache, const struct cache_heartbeat *h, uint
         if (!h->wants[i] && grant->process == h->process && h->sequence > grant->sequence)
             *grant = (struct cache_grant){0};
         if (!h->wants[i] || !is_open || !may_grant(cache, h, i, now_ms)) continue;
+        assert_may_grant(cache, grant, h->process, now_ms);
         if (grant->process != h->process)
             *grant = (struct cache_grant){.process = h->process, .series = ++cache->last_series};
         if (h->sequence > grant->sequence) grant->sequence = h->sequence;
@@ -152,7 +162,13 @@ void cache_count_grants(struct cache_mode *cache, uint32_t node, const struct ca
         if (!is_valid && i < cache->n_groups &&
             cache->announced_record_id != settings_record_id(&cache->table.record))
             continue;
+        /* Rule 3: the lease counts from a request, and ends when its majority does. */
+        ASSERT(end_ms <= now_ms + cache->lease_ms && has_quorum(cache, lease, end_ms, false));
+        uint64_t generation = lease->generation;
+        bool must_clear = i < cache->n_groups && !is_valid && !may_resume(cache, lease, end_ms);
+
         if (!is_valid) begin_lease(cache, i, end_ms);
+        ASSERT(!must_clear || generation == 0 || lease->generation != generation); /* Rule 5. */
         lease->until_ms = end_ms;
         lease->voters_id = cache->table.voters_id;
         cache_publish_lease(cache, i);

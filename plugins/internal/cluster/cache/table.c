@@ -102,7 +102,13 @@ static void leave_cluster(struct cache_mode *cache)
 
 void cache_adopt_draft(struct cache_mode *cache)
 {
-    if (!cache_is_own_cluster(cache, cache->draft.cluster_id)) leave_cluster(cache);
+    bool is_other_cluster = !cache_is_own_cluster(cache, cache->draft.cluster_id);
+
+    if (is_other_cluster) leave_cluster(cache);
+    /* Rule 9: neither the admission nor a key is carried into another cluster. */
+    for (uint32_t i = 0; is_other_cluster && i < cache->n_groups; i++)
+        ASSERT(!(cache->nodes[CACHE_SELF].flags & CACHE_ADMITTED) &&
+               cache->leases[i].generation == 0 && !cache_may_use(cache, i, 0));
     if (cache_version_is_newer(cache->draft.voters_version, cache->table.voters_version) ||
         cache_version_is_newer(cache->table.voters_version, cache->draft.voters_version))
         cache_forget_votes(cache);
