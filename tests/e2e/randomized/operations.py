@@ -137,7 +137,7 @@ def swap_policy(run, client):
 
 @operation(when=lambda config: not config.has_peers and not config.database_limits)
 def swap_databases(run, client):
-    """Swaps databases of the model. The workload other_commands swaps two others in every configuration."""
+    """Swaps databases of the model. The workload examples swaps two others in every configuration."""
     if {run.config.of_source(name, "database") for name in run.config.source_names} & {MAIN, CACHE}:
         assert failed(client.ask(MAIN, "SWAPDB", MAIN, CACHE)), "the database of a source was swapped"
         return

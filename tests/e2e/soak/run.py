@@ -25,7 +25,7 @@ MINUTES_MIN = 10  # A shorter run checks only the replies and the data.
 RESTARTED = 2  # A restart would hide a leak, so the other two nodes run from the beginning to the end.
 # Each workload has a factor for its pauses.
 WORKLOADS = {cache_traffic: 1, listeners: 1, observers: 1, workloads.registers: 3, workloads.documents: 3,
-             workloads.data_types: 4, workloads.other_commands: 2, memcached.memcached_items: 3}
+             workloads.data_types: 4, workloads.other_commands: 2, workloads.examples: 2, memcached.memcached_items: 3}
 CHECKS = (checks.every_node_returns_the_model, checks.every_node_returns_the_items, checks.values_are_intact,
           checks.replicas_agree, checks.empty_nodes_work, checks.the_doctor_finds_nothing)
 _probed = []
