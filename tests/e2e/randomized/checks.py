@@ -120,4 +120,6 @@ def empty_nodes_work(run, client):
 @check
 def the_doctor_finds_nothing(run, client):
     """This is the last check, because the flush before it has emptied the databases that were full."""
+    if run.config.has_peers:  # After swap_policy, the doctor rightly notes that the files name another policy.
+        client.insist(MAIN, "CONFIG", "RESET", "eviction.policy")
     run.until(run.deployment.is_healthy, "the findings to end")
