@@ -40,11 +40,13 @@ static char *cut(char **rest, const char *separator)
     return first;
 }
 
+/* The result's text and commands share one allocation. */
 static struct example parse(const char *text, const char *section)
 {
-    struct example example = {.text = strdup(text), .section = section};
+    char *copies = malloc(2 * (strlen(text) + 1));
+    struct example example = {.text = copies, .section = section};
 
-    for (char *rest = strdup(text); rest != NULL;) {
+    for (char *rest = strcpy(stpcpy(copies, text) + 1, text); rest != NULL;) {
         const char *command = cut(&rest, "; ");
 
         ASSERT(example.n_commands < EXAMPLE_PARTS_MAX);
@@ -72,7 +74,10 @@ static void add_example(const char *text, const char *section, const char *remar
     example.has_no_effect = strcmp(remark, "no effect)") == 0;
     example.is_random = strcmp(remark, "random)") == 0;
     for (uint32_t i = 0; i < example.n_commands; i++)
-        if ((example.subject = resolve(example.commands[i])) == NULL) return;
+        if ((example.subject = resolve(example.commands[i])) == NULL) {
+            free((char *)example.text);
+            return;
+        }
     for (const char *at = text; (at = strchr(at, '@')) != NULL; at++) {
         char *name = strndup(at, name_length(at)), kind[32];
         bool is_known = strcmp(name, "@new") == 0 || strcmp(name, "@new2") == 0;
