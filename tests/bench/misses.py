@@ -8,8 +8,9 @@ import load
 from report import table
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "e2e"))
-from kit import source_table, where  # noqa: E402
+from kit import where  # noqa: E402
 from kit.durable import Durable  # noqa: E402
+from kit.modes import replicated  # noqa: E402
 from kit.postgres import Postgres  # noqa: E402
 from kit.scene import Scene  # noqa: E402
 
@@ -19,7 +20,7 @@ SYNC = {"persistence__sync": "always"}
 SETUPS = {"in memory": lambda scene, options: {"": scene.node(**options)},
           "with a WAL": lambda scene, options: {"": Durable(scene, **SYNC, **options).start()},
           "three nodes": lambda scene, options: dict(zip((", follower", None, ", leader"),
-                                                         source_table.clustered(scene, **SYNC, **options)))}
+                                                         replicated.start_all(scene, **SYNC, **options)))}
 
 
 def read_through(wire, _, ids):
