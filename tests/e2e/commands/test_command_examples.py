@@ -19,8 +19,8 @@ WITHOUT_EXAMPLES = {
     **dict.fromkeys(("script|kill", "function|kill"), "It fails unless a script is running."),
     **dict.fromkeys(("loom.abandon", "loom.discard", "loom.queued", "loom.requeue"), "It needs a source."),
 }
-# These replies depend on the representation of the data or on the time, or have points at equal distances in any order.
-UNLIKE_VALKEY = re.compile("MEMORY USAGE|XINFO STREAM|FUNCTION DUMP|HP?TTL|GEOSEARCH .* COUNT")
+# These replies depend on the representation of the data or on the time.
+UNLIKE_VALKEY = re.compile("MEMORY USAGE|XINFO STREAM|FUNCTION DUMP|HP?TTL")
 
 
 def errors_in(reply):

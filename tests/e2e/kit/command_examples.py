@@ -74,6 +74,8 @@ class Values:
     def __init__(self, n=4, prefix="", **placeholders):
         self.n, self.prefix = n, prefix
         self.placeholders = DEFAULTS | {"long": "7" * 5000, "token": lambda _: b"t%d" % next(_tokens)} | placeholders
+        # All numbers have the same length, so that they sort alike as text. They also serve as bit offsets.
+        self.number = f"{{:0{8 if n >= 1000 else len(str(n))}}}".format
         self.shuffled = random.Random(1).sample(range(n), n)
 
     def _text(self, text, values):
@@ -103,9 +105,9 @@ class Values:
         head, bracket, inside, tail = REPETITION.fullmatch(command).groups("")
         indexes = range(int(self.placeholders["few"])) if bracket == "<<" else \
             indexes or range(min(self.n // 2, REPEATS_MAX))
-        values, unused = self.placeholders | INDEXES | {"many": len(indexes)}, (f"{i:08}" for i in range(self.n))
+        values, unused = self.placeholders | INDEXES | {"many": len(indexes)}, map(self.number, range(self.n))
         head, inside, tail = (self._words(part, key, values) for part in (head, inside, tail))
-        repeats = [numbered(inside, f"{self.shuffled[i]:08}", f"{i:08}") for i in indexes] if inside else []
+        repeats = [numbered(inside, self.number(self.shuffled[i]), self.number(i)) for i in indexes] if inside else []
         return [single(head) + [word for words in repeats for word in words] + single(tail)] if head else repeats
 
     def create(self, key, rewrite=lambda command: command):
