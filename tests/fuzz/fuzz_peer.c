@@ -237,10 +237,12 @@ static void connect_to(struct run *run, uint32_t i)
 }
 
 /* known_end - what only a lie in due form brings about: a leader that lacks what was committed, a
- * leader to which we have acknowledged what our disk does not have. */
+ * leader to which we have acknowledged what our disk does not have, or a leader that commits a
+ * well-framed record with a false body. The node must stop then, because going on would diverge. */
 static bool known_end(const char *why)
 {
-    static const char *const ends[] = {"a committed entry differs", "lacks committed entries", "no longer has entry"};
+    static const char *const ends[] = {"a committed entry differs", "lacks committed entries", "no longer has entry",
+                                       "a committed record of kind"};
 
     for (size_t i = 0; i < sizeof ends / sizeof ends[0]; i++)
         if (strstr(why, ends[i]) != NULL) return true;

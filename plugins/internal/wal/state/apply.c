@@ -111,6 +111,11 @@ int apply_log_entry(struct group *group, bool group_only, struct loom_slice payl
     store_writer.replays = false;
     ret->mismatches = redo.mismatches;
     if (rc == LOOM_E_CONFIG) return misplaced_error(w->store, redo.misplaced_db, error);
+    /* Only its application shows whether the body of a record is valid for the present data. */
+    if (rc != 0 && rc != LOOM_E_NOMEM && apply_check(payload, NULL) == 0)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "corrupt log entry: a committed record of kind %u cannot be applied",
+                         record.kind);
     return rc == 0 ? 0
                    : record_failed(rc, &record, (size_t)(entry.records.data - payload.data),
                                    payload.len, error);
