@@ -287,7 +287,7 @@ struct transaction;
 extern struct command_wrapper {
     /* select() sets *run to the wrapper of a command, which calls own_run(), or leaves it. */
     void (*select)(const struct command *command, void (**run)(struct call *call));
-    /* If not NULL, transaction_run() calls this instead of transaction_run_unwrapped(). */
+    /* This is transaction_run(), or a function that wraps it. */
     bool (*transaction)(struct call *exec, struct transaction *t);
 } command_wrapper;
 /* command_wrap_all() calls select() for each wrappable command. Call it during startup, or with all

@@ -132,6 +132,9 @@ static const char *options_fault(const struct loom_command *def)
         if (def->keys[0].access == 0) return ".options requires a command with a key";
         if (!command_api_name_is_valid(o->name, NAME_LETTERS))
             return "the name of an option must have 1 to 31 characters from a-z, 0-9 and ._-";
+        if ((o->flags & (LOOM_ARG_UNIXTIME_S | LOOM_ARG_UNIXTIME_MS)) &&
+            (def->flags & (LOOM_CMD_UNIXTIME_S | LOOM_CMD_UNIXTIME_MS)))
+            return "a Unix time cannot be both argument 2 and an option";
         if (o->flags >= 2u * LOOM_ARG_UNIXTIME_MS)
             return "an option has a flag that this version of LoomCache does not support";
     }
@@ -473,6 +476,21 @@ static bool may_touch(struct loom_call *c, uint32_t key, bool writes)
     return guard_of(c)->fault == NULL;
 }
 
+/* may_read() keeps a write that has declined to load its row from acting on a missing key. */
+static bool may_read(struct loom_call *c, uint32_t key)
+{
+    const struct command *def = guard_of(c)->api->call->command;
+    bool is_blind =
+        (def->flags & COMMAND_WRITE) &&
+        (def->properties & (LOOM_CMD_NO_LOAD | LOOM_CMD_EXPIRY_ONLY)) == LOOM_CMD_NO_LOAD;
+
+    for (struct option_cursor at = {0};
+         is_blind && command_next_option(def, c->argc, c->argv, &at);)
+        is_blind = !(at.option->flags & (LOOM_ARG_READS_VALUE | LOOM_ARG_TESTS_KEY));
+    if (is_blind) refuse_call(c, "read a key although it has LOOM_CMD_NO_LOAD");
+    return may_touch(c, key, false);
+}
+
 static bool may_be(struct loom_call *c, const struct loom_type *type, bool as_object)
 {
     if (type != NULL && command_api_set_of_type(type) != guard_of(c)->api->call->command->set)
@@ -489,12 +507,11 @@ static bool may_be(struct loom_call *c, const struct loom_type *type, bool as_ob
 static int guard_value_get(struct loom_call *c, uint32_t key, const struct loom_type *type,
                            struct loom_value *ret)
 {
-    return may_touch(c, key, false) ? guard_of(c)->real->value_get(c, key, type, ret)
-                                    : LOOM_E_INVALID;
+    return may_read(c, key) ? guard_of(c)->real->value_get(c, key, type, ret) : LOOM_E_INVALID;
 }
 static bool guard_key_has_type(struct loom_call *c, uint32_t key, const struct loom_type *type)
 {
-    return may_touch(c, key, false) && guard_of(c)->real->key_has_type(c, key, type);
+    return may_read(c, key) && guard_of(c)->real->key_has_type(c, key, type);
 }
 static int guard_value_set(struct loom_call *c, uint32_t key, const struct loom_type *type,
                            struct loom_slice packed, uint64_t expires_ms)
@@ -563,14 +580,14 @@ static bool may_look(struct loom_call *c, uint32_t key, enum loom_lookup as)
 {
     if ((uint32_t)as > LOOM_LOOKUP_NOTOUCH)
         refuse_call(c, "passed an unknown value of enum loom_lookup");
-    return may_touch(c, key, false);
+    return may_read(c, key);
 }
 static bool may_store(struct loom_call *c, uint32_t key, uint32_t arg, bool in_place)
 {
     if (arg >= c->argc) refuse_call(c, "passed an argument index that is out of range");
     if (in_place && !guard_of(c)->api->evicts)
         refuse_call(c, "edited a string in place without LOOM_CMD_STRINGS");
-    return may_touch(c, key, true);
+    return (!in_place || may_read(c, key)) && may_touch(c, key, true);
 }
 
 static enum loom_keytype guard_key_stat(struct loom_call *c, uint32_t key, enum loom_lookup as,
@@ -596,7 +613,7 @@ static bool guard_reply_value(struct loom_call *c, uint32_t key, enum loom_looku
 static bool guard_reply_value_range(struct loom_call *c, uint32_t key, uint64_t from,
                                     uint64_t bytes)
 {
-    return may_touch(c, key, false) && count_reply(c, 0)->reply_value_range(c, key, from, bytes);
+    return may_read(c, key) && count_reply(c, 0)->reply_value_range(c, key, from, bytes);
 }
 static int guard_string_set_arg(struct loom_call *c, uint32_t key, uint32_t arg, uint64_t ms)
 {

@@ -39,7 +39,6 @@ static size_t n_defs;
 static struct slot slots[SLOTS];
 static const struct command *subcommands[COMMANDS_MAX];
 static size_t n_subcommands;
-struct command_wrapper command_wrapper;
 
 /* lower8() converts A-Z to a-z in all eight bytes of a word in parallel. Other bytes, including
  * bytes above 127, are unchanged. */
@@ -290,12 +289,13 @@ static uint32_t find_first_option(const struct command *command, uint32_t argc,
     uint32_t first = command->first_option ? command->first_option : (uint32_t)abs(command->arity);
     struct key_positions keys;
 
-    if (command->key_groups == NULL) return first;
+    if (command->key_groups == NULL && command->last_key >= 0) return first;
     command_key_positions(command, argc, argv, &keys);
     for (size_t i = 0; i < LOOM_KEY_SPECS_MAX; i++) {
         uint32_t end = keys.runs[i].first + keys.runs[i].n * keys.step;
 
-        if (command->key_groups[i].numkeys_index != 0 && end > first) first = end;
+        if (end > first && (command->key_groups == NULL || command->key_groups[i].keyword == NULL))
+            first = end;
     }
     return first;
 }

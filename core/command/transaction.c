@@ -242,7 +242,7 @@ static void run_queued(struct call *exec, struct transaction *t, struct queued *
     execute_locked(call.executor, &call);
 }
 
-bool transaction_run_unwrapped(struct call *exec, struct transaction *t)
+bool transaction_run(struct call *exec, struct transaction *t)
 {
     const size_t reply_start = exec->reply->bytes;
     const uint8_t db = exec->session->db;
@@ -263,6 +263,8 @@ bool transaction_run_unwrapped(struct call *exec, struct transaction *t)
     exec->session->db = db;
     return false;
 }
+
+struct command_wrapper command_wrapper = {.transaction = transaction_run};
 
 /* run_deferred() runs the deferred commands, and inserts their replies. The reply of EXEC begins at
  * the position `start`, where reply_waiting() was `offset`. */
@@ -311,7 +313,7 @@ static void run_all(struct call *exec, struct transaction *t)
 
     t->defers = t->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_SCRIPT | COMMAND_UNLOCKED);
     if (changed) reply_null_array(exec->reply);
-    bool has_run = !changed && transaction_run(exec, t);
+    bool has_run = !changed && command_wrapper.transaction(exec, t);
 
     /* A transaction that has lacked memory keeps its watches, because it may run again. */
     if (has_run) watched_clear(&t->watched, exec->now_ms, true);

@@ -139,13 +139,8 @@ uint32_t transaction_flags(const struct session *session);
 int transaction_add(struct transaction *t, const struct call *call);
 /* transaction_run() runs the queued commands in order, and writes an array with one reply for each.
  * The caller holds all locks that they need. It returns false if it wrote an error instead, or if
- * the reply has failed. */
-bool transaction_run_unwrapped(struct call *exec, struct transaction *t);
-static inline bool transaction_run(struct call *exec, struct transaction *t)
-{
-    return command_wrapper.transaction != NULL ? command_wrapper.transaction(exec, t)
-                                               : transaction_run_unwrapped(exec, t);
-}
+ * the reply has failed. Call it through command_wrapper.transaction. */
+bool transaction_run(struct call *exec, struct transaction *t);
 /* transaction_destroy() frees a transaction, and unwatches its keys. If it has any, the calling
  * thread must not hold a partition lock. */
 void transaction_destroy(struct transaction *t);

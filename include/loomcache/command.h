@@ -132,13 +132,16 @@ enum loom_command_flag {
 
     /* The remaining flags tell a source (source.h) what the command does with its keys. Without
      * them, the host loads each missing key first, and stores each new string in the database. If
-     * the source writes, the host refuses a command that removes a key or sets an expiry time. */
+     * the source writes, the host refuses a command that removes a key or sets an expiry time.
+     * A blocking command, and a plugin with a data type, cannot use the keys of a source. */
 
-    /* The result does not depend on the row, so a missing key is not loaded, as for SET or DEL. */
+    /* The result does not depend on the row, so a missing key is not loaded, as for SET or DEL.
+     * Such a write must not read or test its keys, unless it has LOOM_CMD_EXPIRY_ONLY or an option
+     * declares that. The host refuses the attempt. */
     LOOM_CMD_NO_LOAD = 512,
     /* The write stores nothing, and its purpose is to delete keys, like GETDEL. A source with
      * delete_rows deletes their rows too. With LOOM_CMD_NO_LOAD, the command must delete its keys
-     * unconditionally, because the row of a missing key is deleted as well. */
+     * unconditionally or reply with an error, because the row of a missing key is deleted too. */
     LOOM_CMD_DELETES = 1024,
     /* The write changes only the expiry time, like GETEX, so the row stays as it is. If argument 2
      * is an integer, it is the new time. */
@@ -294,7 +297,7 @@ struct loom_command {
     uint32_t no_undo_argc;
 
     /* The index of the first argument that may be an option. The default of 0 means the first one
-     * that the arity does not require. Options never begin before the end of counted keys. */
+     * that the arity does not require. They always follow a counted or open range of keys. */
     uint32_t first_option;
     /* NULL, or the options, followed by a zeroed element. The command must have a key. */
     const struct loom_command_option *options;

@@ -137,7 +137,8 @@ static void reach_all_rows(void)
                     mode ? "cache" : "replicated");
             n_missed++;
         }
-    must(n_missed == 0, "the fuzzer reaches every row", "add a sample to tests/fuzz/peer/samples.c");
+    must(n_missed == 0, "the fuzzer reaches every row",
+         "append a sample to tests/fuzz/peer/samples.c, and check that no earlier row matches it");
 }
 
 /* ---- what is kept of a real cluster ------------------------------------------------------------ */

@@ -5,6 +5,7 @@
 #include "core/base/log.h"
 #include "core/base/random.h"
 #include "plugins/internal/acl/acl.h"
+#include "plugins/internal/acl/known_names.h"
 #include "plugins/internal/doctor/api.h"
 
 extern const struct module acl_module;
@@ -91,10 +92,11 @@ static const struct config_def acl_settings[] = {
         "rules.",
         .redis = "aclfile"),
     CONFIG_DEF("acl", "storage", CHOICE, storage, "data", 0, 0,
-        "Where the users that commands change are stored. With data, they are persisted and "
-        "backed up with the keys. With config, as in Redis, each start takes the users from the "
-        "configuration, and only ACL SAVE keeps a change. Without acl.file, commands can then "
-        "change the users of [users], and SIGHUP does not reload them. A cluster needs data.",
+        "Where the users that commands change are stored. If it is \"data\", they are persisted "
+        "and backed up with the keys. A cluster requires that value. If it is \"config\", each "
+        "start takes the users from the configuration, as in Redis, and only ACL SAVE to acl.file "
+        "keeps a change. Without that file, commands can change the users of [users] until the "
+        "next start, and SIGHUP does not reload them.",
         .option.choices = storage_choices),
     CONFIG_DEF("acl", "pubsub_default", CHOICE, pubsub_default, "resetchannels", 0, 0,
         "The pub/sub channels that a new user may access: none (resetchannels) or all "
@@ -159,6 +161,27 @@ static void warn_of_default(struct user_table *table, const struct config *confi
     user_drop(user);
 }
 
+/* warn_of_unknown_counterparts() finds typing errors, after which a denial would have no effect. */
+static void warn_of_unknown_counterparts(void)
+{
+    for (size_t i = 0; i < command_stats_count(); i++) {
+        const struct command *def = command_stats_at(i);
+        struct loom_slice rest =
+            slice_of_text(def->acl.redis_commands ? def->acl.redis_commands : "");
+
+        while (rest.len > 0) {
+            const struct loom_slice name = slice_cut(&rest, ' ');
+
+            if (name.len > 0 && !known_command(name))
+                LOG_WARN(
+                    "acl",
+                    "unknown Redis command in a plugin: %s names '%.*s' in "
+                    ".acl.redis_commands, so no rule can deny it by that name. Tell its author",
+                    def->name, CMD_SHOWN(name, 64));
+        }
+    }
+}
+
 static int acl_serve(struct server *server, struct error *error)
 {
     struct acl *acl = acl_of(server);
@@ -167,6 +190,7 @@ static int acl_serve(struct server *server, struct error *error)
     config_lock(server->config);
     warn_of_default(&acl->user_table, server->config);
     config_unlock(server->config);
+    warn_of_unknown_counterparts();
     update_queue_wake(acl);
     return rc;
 }

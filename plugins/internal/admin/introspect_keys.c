@@ -187,13 +187,12 @@ static void query_find_keys(struct key_query *q)
 }
 
 /* As in Valkey, a malformed BITFIELD counts as a write. */
-static bool options_only_read(const struct key_query *q)
+static bool has_complete_options(const struct key_query *q)
 {
     struct option_cursor at = {0};
 
-    while (command_next_option(q->command, q->argc, q->argv, &at))
-        if ((at.option->flags & LOOM_ARG_NEEDS_READ_WRITE) || at.next > q->argc) return false;
-    return !at.has_unknown;
+    while (command_next_option(q->command, q->argc, q->argv, &at)) continue;
+    return !at.has_unknown && at.next <= q->argc;
 }
 
 /* query_flags() returns the flags of the keys in a run. They may depend on the options. */
@@ -201,15 +200,14 @@ static struct loom_slice query_flags(const struct key_query *q, size_t run)
 {
     struct loom_slice flags = group_flags(q->command, q->groups, run);
 
+    if (command_option_flags(q->command, q->argc, q->argv) & LOOM_ARG_NEEDS_READ_WRITE)
+        return slice_of_text("RW access update");
     if (memmem(flags.data, flags.len, "variable_flags", 14) == NULL) return flags;
     if (q->command->properties & LOOM_CMD_DELETES)
         return slice_of_text(q->argc > 2 ? "RW delete" : "RM delete");
     if (q->command->acl.first_key == LOOM_PERM_READ)
-        return slice_of_text(options_only_read(q) ? "RO access" : "RW access update");
-    bool returns_value =
-        command_option_flags(q->command, q->argc, q->argv) & LOOM_ARG_NEEDS_READ_WRITE;
-
-    return slice_of_text(returns_value ? "RW access update" : "OW update");
+        return slice_of_text(has_complete_options(q) ? "RO access" : "RW access update");
+    return slice_of_text("OW update");
 }
 
 /* query_begin() finds the command that begins at argument 2, and its keys. It returns false after

@@ -37,8 +37,8 @@ static const struct state_file_def state_file_defs[STATE_FILE_COUNT] = {
         "Empty the directory to rejoin as a new node. Or delete the file, start the node and run "
         "'loomctl cluster scrub'"},
     [STATE_FILE_CLOCK] = {"clock", 2, .remedy =
-        "Restore it from a copy of this data directory. Or delete it: keys then expire early or "
-        "late by the offset in the last log line 'clock change detected'"},
+        "Restore a copy that is newer than the last log line 'clock change detected'. Or delete "
+        "it: keys then expire early or late by the offset in that line"},
     [STATE_FILE_USERS] = {"users", 1, .remedy =
         "Do not delete it: the node writes it again. Until a member reaches a majority, log in "
         "with the credentials of its own configuration"},

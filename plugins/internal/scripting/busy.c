@@ -81,14 +81,14 @@ int busy_receive(struct loom_slice message)
     struct node_scripts scripts = {.until_ms = clock_boot_ms() + ANNOUNCEMENT_MS};
     uint8_t type = unpack_u8(&u);
 
+    if (type != SCRIPT_MESSAGE_RUNNING && type != SCRIPT_MESSAGE_KILL) return 0; /* It is newer. */
     if (type == SCRIPT_MESSAGE_RUNNING) scripts.node = unpack_u64(&u);
     scripts.newest_id = unpack_u64(&u);
     if (type == SCRIPT_MESSAGE_RUNNING) scripts.kinds = unpack_u8(&u) & SCRIPT_KINDS;
     scripts.killable = unpack_u8(&u) & SCRIPT_KINDS;
     if (u.bad) return LOOM_E_INVALID;
     if (type == SCRIPT_MESSAGE_RUNNING) remember_scripts(&scripts);
-    else if (type == SCRIPT_MESSAGE_KILL) unit_each_slow(kill_script, &scripts);
-    else return LOOM_E_INVALID;
+    else unit_each_slow(kill_script, &scripts);
     return 0;
 }
 

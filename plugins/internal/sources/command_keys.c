@@ -11,18 +11,17 @@ static const struct loom_type *hash_type;
 
 static uint32_t classify_type(const struct command *c)
 {
-    if (c->shape == SHAPE_KEY_PATTERNS) return KEY_IS_OTHER;
+    /* A blocking command cannot also wait for a load. */
+    if (c->shape == SHAPE_KEY_PATTERNS || (c->flags & COMMAND_BLOCKS)) return KEY_IS_OTHER;
     if (c->type != NULL) return c->type == hash_type ? KEY_IS_HASH : KEY_IS_OTHER;
     return c->api_def != NULL && !command_is_of_type(c) ? KEY_IS_STRING : 0;
 }
 
-/* needs_row() returns true if the result of a call depends on the row. A blocking command waits for
- * a write instead. */
+/* needs_row() returns true if the result of a call depends on the row. */
 static bool needs_row(const struct command *c, uint32_t options)
 {
     if (options & (LOOM_ARG_READS_VALUE | LOOM_ARG_TESTS_KEY)) return true;
-    return !(c->properties & LOOM_CMD_NO_LOAD) && !(options & ARG_REPLACES_KEY) &&
-           !(c->flags & COMMAND_BLOCKS);
+    return !(c->properties & LOOM_CMD_NO_LOAD) && !(options & ARG_REPLACES_KEY);
 }
 
 static uint32_t classify_write(const struct command *c, uint32_t options)

@@ -110,7 +110,7 @@ static bool guard_transaction(struct call *exec, struct transaction *t)
         return false;
     }
     if (!has_declared_keys(exec, t)) return false;
-    bool is_unit = guarded_unit_begin(&unit, exec), has_run = transaction_run_unwrapped(exec, t);
+    bool is_unit = guarded_unit_begin(&unit, exec), has_run = transaction_run(exec, t);
 
     return (!is_unit || guarded_unit_end(&unit)) && has_run;
 }
@@ -413,6 +413,7 @@ void guard_set_refusing(bool is_refusing)
 
 void guard_wrap_commands(void)
 {
-    command_wrapper = (struct command_wrapper){select_guard, sources.n ? guard_transaction : NULL};
+    command_wrapper.select = select_guard;
+    if (sources.n != 0) command_wrapper.transaction = guard_transaction;
     command_wrap_all();
 }

@@ -270,6 +270,10 @@ void guard_write(struct call *call, uint32_t uses)
     effects_begin(&savepoint, &call->executor->effects, call->store);
     run_without_evicting(call);
     effects_finish_command();
+    /* Only the reply shows whether the command has meant to delete a key that was not cached. */
+    if ((uses & KEY_DELETES_ALWAYS) && call->reply->bytes > before &&
+        call->reply->at[before] == '-')
+        w.uses &= ~(uint32_t)(KEY_DELETES | KEY_DELETES_ALWAYS);
     finish_keys(&w, &savepoint);
     if (w.rc != 0) {
         effects_current->has_failed |= !effects_roll_back(&savepoint);

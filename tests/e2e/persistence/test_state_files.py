@@ -73,7 +73,7 @@ def test_the_files_of_a_standalone_node(scene):
     durable.stop()
     for path in durable.directory / "node", durable.directory / "clock":
         intact = damage(path)
-        assert_refuses(lambda: durable.start(wait=False), path, "Restore it from a copy")
+        assert_refuses(lambda: durable.start(wait=False), path, "Restore a copy that is newer")
         path.write_bytes(intact)
     damage(durable.directory / "users")
     assert_repairs(durable.start(), durable.directory / "users", "the node writes it again")

@@ -61,9 +61,9 @@ def test_a_denial_covers_the_command_that_does_the_same_here(scene):
 
 @pytest.mark.needs_wal
 def test_commands_of_disabled_plugins(scene):
-    """If this test fails, run scripts/generate, or add a new category to plugins/internal/acl/known_names.c."""
     bare = scene.node(plugins__disable=",".join(OPTIONAL), **WITHOUT_MONITORING)
-    assert refused_names(bare.wire(), scene.node().wire()) == []
+    assert refused_names(bare.wire(), scene.node().wire()) == [], (
+        "run scripts/generate and build again, or add the category to plugins/internal/acl/known_names.c")
 
 
 @pytest.mark.slow

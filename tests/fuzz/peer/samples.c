@@ -1,5 +1,6 @@
 /* This file has a valid example of each message that the fuzzer's nodes send seldom or never. A sample is
- * tried in both modes. The fuzzer does not start if a row of a mode's table has no valid message. */
+ * tried in both modes. The fuzzer does not start if a row of a mode's table has no valid message.
+ * The inputs of the corpus select samples by their position, so add new ones at the end. */
 #include <stdlib.h>
 
 #include "plugins/internal/advisor/estimates.h"

@@ -367,7 +367,7 @@ void transaction_execute(struct call *exec, struct transaction *t)
         partition_set_add(&t->partitions, i);
     execute_lock(exec, &t->partitions);
     if (changed(exec, t)) reply_null_array(exec->reply);
-    else transaction_run(exec, t);
+    else command_wrapper.transaction(exec, t);
     partition_set_unlock(&t->partitions, exec->store);
     store_finish_write(exec->store, exec->now_ms);
 }

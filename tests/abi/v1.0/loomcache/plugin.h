@@ -87,9 +87,9 @@ LOOM_STATIC_ASSERT(sizeof(void *) == 8 && sizeof(size_t) == 8, "64-bit machines 
     X(STATE, -12, "not possible in the present state")                                             \
     X(DENIED, -13, "permission denied")
 enum loom_error {
-#define X(name, code, text) LOOM_E_##name = code,
-    LOOM_ERROR_MAP(X)
-#undef X
+#define LOOM_ERROR_ENUMERATOR(name, code, text) LOOM_E_##name = code,
+    LOOM_ERROR_MAP(LOOM_ERROR_ENUMERATOR)
+#undef LOOM_ERROR_ENUMERATOR
 };
 
 /* A slice refers to `len` bytes that it does not own. They are not NUL-terminated. */

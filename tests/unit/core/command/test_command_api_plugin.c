@@ -103,6 +103,9 @@ Test(command_api_plugin, invalid_options_are_refused)
     expect_refusal(def, "the name of an option");
     def.options = (const struct loom_command_option[]){{"get", 0, 2 * LOOM_ARG_UNIXTIME_MS}, {0}};
     expect_refusal(def, "an option has a flag");
+    def.options = (const struct loom_command_option[]){{"at", 1, LOOM_ARG_UNIXTIME_S}, {0}};
+    def.flags = LOOM_CMD_UNIXTIME_S;
+    expect_refusal(def, "cannot be both argument 2 and an option");
     def.keys[0].access = 0;
     expect_refusal(def, ".options requires a command with a key");
 }

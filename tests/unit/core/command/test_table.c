@@ -188,3 +188,35 @@ Test(table, every_def_is_complete)
         cr_expect_eq(def->children != NULL, (def->flags & COMMAND_SUBCOMMANDS) != 0, "%s", def->name);
     }
 }
+
+/* options_in() returns the keywords that the host finds in a call, each with the index of its value. */
+static const char *options_in(struct command def, const char *line)
+{
+    static const struct loom_command_option options[] = {{"get", 0, 0}, {"at", 1, 0}, {"rest", LOOM_ANY_ARGC, 0}, {0}};
+    static char found[100];
+    struct loom_slice argv[16], rest = text(line);
+    uint32_t argc = 0;
+
+    while (rest.len > 0) argv[argc++] = slice_cut(&rest, ' ');
+    def.options = options;
+    found[0] = '\0';
+    for (struct option_cursor at = {0}; command_next_option(&def, argc, argv, &at);)
+        sprintf(found + strlen(found), "%s%u ", at.option->name, at.value);
+    return found;
+}
+
+Test(table, options_are_told_from_keys_and_values)
+{
+    static const struct loom_key_spec groups[LOOM_KEY_SPECS_MAX] = {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)};
+    const struct command one = {.arity = -3, CMD_KEYS(1, 1, 1)};
+
+    cr_expect_str_eq(options_in(one, "c get get AT get GET at"), "at4 get6 at7 ");
+    cr_expect_str_eq(options_in(one, "c k v rest get"), "rest4 ");
+    cr_expect_str_eq(options_in(one, "c k v unknown at get rest get"), "at5 get6 rest7 get8 ");
+    cr_expect_str_eq(options_in((struct command){.arity = -5, CMD_KEYS(1, 1, 1), .first_option = 2}, "c k get rest 1"),
+                     "get3 rest4 ");
+    cr_expect_str_eq(options_in((struct command){.arity = -3, CMD_KEYS(1, -2, 1)}, "c k at get get"), "get5 ");
+    cr_expect_str_eq(
+        options_in((struct command){.arity = -4, CMD_KEYS(1, -1, 2), .key_groups = groups}, "c 2 k v get get at 1"),
+        "at7 ");
+}
