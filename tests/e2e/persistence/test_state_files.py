@@ -71,9 +71,10 @@ def test_the_files_of_a_standalone_node(scene):
     clock.set(-3600)
     until((durable.directory / "clock").exists, "the offset to be saved")
     durable.stop()
-    for path in durable.directory / "node", durable.directory / "clock":
+    for name, remedy in ("node", "Restore it from a copy"), ("clock", "Restore a copy that is newer"):
+        path = durable.directory / name
         intact = damage(path)
-        assert_refuses(lambda: durable.start(wait=False), path, "Restore a copy that is newer")
+        assert_refuses(lambda: durable.start(wait=False), path, remedy)
         path.write_bytes(intact)
     damage(durable.directory / "users")
     assert_repairs(durable.start(), durable.directory / "users", "the node writes it again")

@@ -11,8 +11,9 @@ static void send_to_node(struct cluster *c, uint64_t id, const char *at, size_t 
                          peer_handler *handle_here)
 {
     struct peer_message m = {
-        .c = c, .body = unpack_of(slice_of(at + 1, bytes - 1)), .now_ms = LOAD_RELAXED(c->now_ms)};
+        .c = c, .body = unpack_of(slice_of(at, bytes)), .now_ms = LOAD_RELAXED(c->now_ms)};
 
+    unpack_u8(&m.body); /* A handler receives the body after the subtype. */
     if (id == c->wal_node->self) handle_here(&m);
     else peer_send_control(peer_of_id(c, id), LINK_RECONCILE, slice_of(at, bytes));
     cluster_wake(c);
