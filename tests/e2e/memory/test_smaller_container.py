@@ -584,9 +584,12 @@ def test_a_smaller_node_does_not_wait_forever_for_protected_keys_to_fit(scene, w
           "the former voters to be the only ones")
     until(lambda: nodes.nodes[0].wire().ask("SET", "written", 1) == "OK", "a write")
 
-    # With more memory, the node completes the replacement.
-    node = restart(nodes, LARGE, 3)
+    # With more memory, the node completes the replacement at once, after which node 2 is never ready again.
+    nodes.kill(3)
+    node = nodes.start(3, LARGE)
     nodes.cluster.remove(2, 100)
+    nodes.kill(2)
+    nodes.ready()
     now = contents(node)
     assert [key for key in before if key.startswith(b"big") and now.get(key) != before[key]] == []
 
