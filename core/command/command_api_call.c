@@ -706,7 +706,8 @@ const struct loom_call_host command_api_host = {
 void command_api_call_set_limits(struct command_api_call *api)
 {
     const struct pool *pool = pool_of_key(&api->call->keys[0]);
-    uint64_t max_bytes = (uint64_t)(pool->max_bytes + LOAD_RELAXED(pool->grace_bytes));
+    uint64_t max_bytes =
+        (uint64_t)(LOAD_RELAXED(pool->max_bytes) + LOAD_RELAXED(pool->grace_bytes));
 
     if (max_bytes == 0) return;
     api->build_max_bytes = api->scratch_left_bytes = max_bytes;

@@ -102,7 +102,9 @@ static int copy_to_pool(const struct store_key *from, loom_entry *e, const struc
     if (bytes <= pool->large_bytes || to->partition->part_of[to->key.db]->evicts != EVICTS_ALL ||
         pool_uses_tier(pool))
         return copy_value(from, e, to, false);
-    if (bytes > pool->max_bytes - pool->max_bytes / MOVE_MARGIN_PARTS) return LOOM_E_NOSPACE;
+    const int64_t max_bytes = LOAD_RELAXED(pool->max_bytes);
+
+    if (bytes > max_bytes - max_bytes / MOVE_MARGIN_PARTS) return LOOM_E_NOSPACE;
     dry_run_protect(to);
     return copy_value(from, e, to, true);
 }
@@ -284,9 +286,10 @@ static void add_swap_size(void *arg, loom_entry *e)
 /* pool_can_grow() returns true if a pool can hold this much more, or can evict for it. */
 static bool pool_can_grow(const struct pool *pool, int64_t bytes)
 {
-    return bytes <= 0 || pool->max_bytes == 0 || pool_uses_tier(pool) ||
+    return bytes <= 0 || LOAD_RELAXED(pool->max_bytes) == 0 || pool_uses_tier(pool) ||
            store_partition(pool->store, 0)->parts[pool->index]->evicts == EVICTS_ALL ||
-           pool_usage(pool, 0, store_n_partitions(pool->store)).bytes + bytes <= pool->max_bytes;
+           pool_usage(pool, 0, store_n_partitions(pool->store)).bytes + bytes <=
+               LOAD_RELAXED(pool->max_bytes);
 }
 
 /* A limit stays with its database number, so the keys must fit in the other database's pool. */
