@@ -188,8 +188,8 @@ void config_on_reload(struct config *config, struct server *server);
 /* config_sources() returns the entries of the file, the environment and the command line as they
  * were at startup. */
 const struct ini *config_sources(const struct config *config);
-/* config_find() looks up a key by its case-insensitive LoomCache name. It
- * returns NULL if there is no such key, for example because its module is disabled. */
+/* config_find() looks up a key by its case-insensitive LoomCache name. It returns NULL if there is
+ * none, as for a disabled module. After startup it needs config_lock(), since plugins add keys. */
 struct config_key *config_find(const struct config *config, const char *name);
 /* config_find_any() also accepts a Redis name. */
 struct config_key *config_find_any(const struct config *config, const char *name);

@@ -119,10 +119,10 @@ static void reply_hello(struct call *call)
     enum client_mode mode = client_view_mode(call);
     bool has_role = mode != CLIENT_MODE_SENTINEL;
     struct config *config = server_of(call)->config;
-    const struct config_key *key = config_find(config, "node.zone");
     char zone[64];
 
     config_lock(config); /* Discovery may change the zone. */
+    const struct config_key *key = config_find(config, "node.zone");
     bool has_zone = key != NULL && snprintf(zone, sizeof zone, "%s", key->text) > 0;
 
     config_unlock(config);

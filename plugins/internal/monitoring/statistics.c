@@ -90,9 +90,9 @@ static void server_statistics(struct statistics_reader *f)
     statistics_line(f, "gcc_version:%d.%d.%d", __GNUC__, __GNUC_MINOR__, __GNUC_PATCHLEVEL__);
     STATISTIC(f, "process_id", getpid());
     statistics_line(f, "run_id:%s", server->run_id);
+    config_lock(server->config); /* Discovery may change the zone. */
     const struct config_key *zone = config_find(config, "node.zone");
 
-    config_lock(server->config); /* Discovery may change the zone. */
     statistics_line(f, "availability_zone:%s", zone != NULL ? zone->text : "");
     config_unlock(server->config);
     STATISTIC(f, "tcp_port", config->server.enabled ? config_client_port(config) : 0);
