@@ -140,6 +140,7 @@ def test_an_edit_takes_effect_when_all_members_have_it(scene, mode, how):
     await_value(cluster, POLICY, "sieve")
     assert values(cluster, "database.1.policy") == {"fifo"}
     until(lambda: not any(word in doctor(cluster.nodes[0]) for word in ("differ", "overridden")), "the findings to end")
+    until(lambda: not any(setting(node, POLICY).get("pending") for node in cluster.nodes), "the edit to be adopted")
     assert "No setting differs" in ctl(cluster.nodes[0], "config", "diff")[0]
     for i in range(3):
         edit(i, "")

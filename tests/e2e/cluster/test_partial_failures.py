@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from kit.cache_cluster import balanced, cache_cluster, pipeline
+from kit.cache_cluster import balanced, cache_cluster, partitions_for_tsan, pipeline
 from kit.cluster import Cluster, lead
 from kit.doctor import finding, findings
 from kit.loomctl import ctl
@@ -223,7 +223,7 @@ def test_a_member_without_a_source_does_not_lead(scene):
 
 def test_cache_node_without_its_database_withdraws(scene, is_timed):
     """A single row that fails is no reason to withdraw."""
-    cluster = cache_cluster(scene)
+    cluster = cache_cluster(scene, **partitions_for_tsan())
     services = start_with_database_each(scene, cluster)
     balanced(cluster)
     services[1].statuses["GET", "bad"] = 500

@@ -220,7 +220,7 @@ def test_soft_limit(scene):
 @pytest.mark.slow
 def test_defaults_follow_the_container(scene):
     memory = cgroup.with_memory(scene, (1024 if where.sanitized() else 256) * MIB)
-    node, fitting = scene.node(prefix=memory), "849MiB" if where.sanitized() else "167MiB"
+    node, fitting = scene.node(prefix=memory, server__threads=2), "849MiB" if where.sanitized() else "167MiB"
     with node.wire() as wire:
         assert setting(wire, "storage.max_memory") == fitting
         assert "derived from that limit" in node.log() and "does not fit" not in node.log()

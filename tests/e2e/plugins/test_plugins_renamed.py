@@ -7,6 +7,7 @@ import re
 import pytest
 
 from kit import tier
+from kit.cache_cluster import partitions_for_tsan
 from kit.console import Console
 from kit.durable import NO_SYNC, ask_all
 from kit.modes import in_every_mode, on, replicated, sharded, with_a_wal
@@ -52,7 +53,7 @@ def test_the_calls_cover_the_plugin(scene):
     assert {name.decode()[2:].upper() for name in names} == {words[0] for words in CALLS}
 
 
-@in_every_mode(**RENAMED, **NO_SYNC)
+@in_every_mode(**RENAMED, **NO_SYNC, **partitions_for_tsan())
 @pytest.mark.parametrize("state", ["cached", "only_a_row", "absent"])
 def test_with_a_source(scene, start, mode, state):
     service = RowService(scene)
