@@ -237,7 +237,8 @@ static bool answer_while_busy(struct call *call)
         if (session_in_multi(call->session)) return false;
         /* The checks cannot run here, and the error is the diagnosis. */
         reply_error(call->reply, "%s", error);
-    } else if (def->run == busy_kill || strcmp(def->name, "multi") == 0 || is_greeting(call)) {
+    } else if ((def->first_key == 0 && def->run == busy_kill) || strcmp(def->name, "multi") == 0 ||
+               is_greeting(call)) {
         if (session_in_multi(call->session)) return false;
         def->run(call);
     } else {

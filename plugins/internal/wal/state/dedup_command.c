@@ -26,7 +26,7 @@ const struct command dedup_command_defs[] = {
     {0},
 };
 
-bool dedup_is_command(const struct command *command) { return command->run == dedup_command_run; }
+bool dedup_is_command(const struct command *command) { return command->shape == SHAPE_WRAPPER; }
 
 static bool may_wrap(const struct command *command)
 {
