@@ -6,8 +6,9 @@ import re
 
 import pytest
 
-from kit import tier
+from kit import tier, where
 from kit.cache_cluster import partitions_for_tsan
+from kit.command_examples import EXAMPLES, Values
 from kit.console import Console
 from kit.durable import NO_SYNC, ask_all
 from kit.modes import in_every_mode, on, replicated, sharded, with_a_wal
@@ -23,11 +24,24 @@ CALLS = [line.strip().split() for line in """
     GET K; MGET K L; STRLEN K; GETRANGE K 0 0; SUBSTR K 0 0; DIGEST K; LCS K L LEN;
     SET K 2; SET K get; SET K 2 NX; SET K 2 XX; SET K 2 GET; SET K 2 KEEPTTL; SET K 2 EX 1000; SET K 2 EXAT AT;
     SET K 2 IFEQ 1; SET K 2 IFNE ex; SET K 2 IFNE exat EXAT AT; SET K 2 bogus;
-    SETNX K 2; SETEX K 1000 2; PSETEX K 1000000 2; GETSET K 2; APPEND K 2; SETRANGE K 0 2;
+    SETNX K 2; SETEX K 1000 2; PSETEX K 1000000 2; SETRANGE K 0 2;
     MSET K 2; MSET K 2 L 3; MSET K 2 L; MSETNX K 2; MSETNX K 2 L 3;
     MSETEX 1 K nx; MSETEX 1 K 2 NX; MSETEX 2 K 2 L 3 KEEPTTL; MSETEX 2 K exat L 3 EXAT AT;
     GETDEL K; DELEX K; DELEX K IFEQ 1; DELIFEQ K 1; GETEX K; GETEX K PERSIST; GETEX K EXAT AT; GETEX K EXAT 1;
     INCR K; DECR K; INCRBY K 2; DECRBY K 1; INCRBYFLOAT K 2; INCREX K; INCREX K BYINT 2 EXAT AT""".split(";")]
+
+
+def calls_of_other_commands():
+    """Yields the examples of the plugin's commands that CALLS omits, so that a new command needs no entry there."""
+    table = (where.SOURCE / "plugins/command/strings/table.c").read_text()
+    names = set(re.findall(r'{\.name = "([^"]+)"', table)) - {words[0].lower() for words in CALLS}
+    for example in EXAMPLES:
+        if example.names[0] in names:
+            words = Values(prefix="@", long="2").expand(example.commands[-1])[-1]
+            yield ["K" if word.startswith(b"@") else word.decode() for word in words]
+
+
+CALLS += list(calls_of_other_commands())
 
 
 def call(prefix, words, key, at=2**32):
@@ -110,7 +124,8 @@ def test_with_a_tier(scene):
 
 
 @on(replicated, **RENAMED, **NO_SYNC)
-def test_at_a_follower(start):
+@pytest.mark.parametrize("selects", [[], [("SELECT", 1), ("SELECT", 0)]], ids=["alone", "after_select"])
+def test_at_a_follower(start, selects):
     node = start()
     answer(node, "X.GET", "ready")
     wire = node.wire()
@@ -118,7 +133,7 @@ def test_at_a_follower(start):
     def observe(prefix, words, key):
         def is_local():
             before = wire.info("all")["loom_cluster_forwards"]
-            wire.ask(*call(prefix, words, key))
+            ask_all(wire, [*selects[:1], call(prefix, words, key), *selects[1:]])
             return wire.info("all")["loom_cluster_forwards"] == before
 
         # A busy follower may forward any read.

@@ -2,6 +2,7 @@
 #include "plugins/internal/cluster/group/follower.h"
 
 #include "core/base/random.h"
+#include "core/command/prepare.h"
 #include "core/store/waiter.h"
 #include "plugins/internal/cluster/group/member.h"
 #include "plugins/internal/cluster/group/read_report.h"
@@ -22,7 +23,7 @@ static bool is_same_on_every_member(const struct request *request)
 
     if (command->api_def == NULL) return command->properties & PROPERTY_RUNS_AT_FOLLOWER;
     if (command->properties & LOOM_CMD_SPLITS) return command->flags & COMMAND_READ;
-    return request->hashed && command->first_key == 1;
+    return command->first_key == 1 && one_key(command, request->argc);
 }
 
 /* A tracking client must not read the value from before an uncommitted write, because that write
