@@ -21,7 +21,8 @@
 
 static int real_open(struct disk *disk, const char *path, enum disk_open_mode how)
 {
-    static const int flags[] = {[DISK_READ] = O_RDONLY,
+    /* Without O_NONBLOCK, a FIFO in place of a file would block open() forever. */
+    static const int flags[] = {[DISK_READ] = O_RDONLY | O_NONBLOCK,
                                 [DISK_WRITE] = O_RDWR,
                                 [DISK_CREATE] = O_RDWR | O_CREAT | O_EXCL,
                                 [DISK_SCRATCH] = O_RDWR | O_TMPFILE,

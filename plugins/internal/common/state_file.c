@@ -47,7 +47,8 @@ static const struct state_file_def state_file_defs[STATE_FILE_COUNT] = {
         "Restore the backup again into an empty directory. Or delete the file, to keep all keys "
         "and the groups of the backup"},
     [STATE_FILE_RESTORED] = {"restored", 1, MARKER},
-    [STATE_FILE_SET_ASIDE] = {"set-aside-requested", 2, MARKER},
+    [STATE_FILE_SET_ASIDE] = {"set-aside-requested", 2, .remedy =
+        "If the node was rejoining its cluster, empty the directory. Otherwise delete the file"},
     [STATE_FILE_IMPORTED] = {"imported", 2, .remedy =
         "To keep the present data, move this file and any files of Redis elsewhere"},
 };

@@ -1,4 +1,5 @@
 """This suite damages each state file. A node must report it and lose nothing, and the message's remedy must work."""
+import os
 import shutil
 import subprocess
 
@@ -88,6 +89,22 @@ def test_the_files_of_a_standalone_node(scene):
     assert durable.start().wire().ask("GET", "k") == b"v"
 
 
+def test_a_fifo_does_not_hang_the_start(scene):
+    durable = Durable(scene)
+    durable.start().stop()
+    os.mkfifo(durable.directory / "clock")
+    assert_message(durable.start(wait=False), EXIT_START, [message_for(durable.directory / "clock")])
+
+
+def test_the_file_node_of_another_directory(scene):
+    own, other = (Durable(scene, scene.directory / name) for name in ("own", "other"))
+    for durable in own, other:
+        durable.start().stop()
+    shutil.copy(other.directory / "node", own.directory)
+    assert "node: the file belongs to another data directory" in tool("wal", "verify", own.directory, code=1)
+    assert_message(own.start(wait=False), EXIT_START, ["Restore the right file 'node'"])
+
+
 @covers("restore", "restored")
 def test_the_files_of_a_restore(scene):
     backup, keys = scene.directory / "backup", [f"k{i}" for i in range(3000)]
@@ -145,14 +162,16 @@ def test_the_files_of_a_member(scene):
     assert_repairs(cluster.start(2), directory / "users-asked", "No action is needed")
     assert has_the_key()
 
-    # A node restarts itself as soon as it has written this marker, so the test must write it.
+    # A node restarts itself as soon as it has written this request, so the test must write it.
     cluster.kill(2)
-    marker, head = directory / "set-aside-requested", b"loomcache set-aside-requested 2\n"
-    marker.write_bytes(head + b"crc %08x\n" % crc32c(head))
-    damage(marker)
+    request, head = directory / "set-aside-requested", b"loomcache set-aside-requested 2\n"
+    request.write_bytes(head + b"crc %08x\n" % crc32c(head))
+    intact = damage(request)
+    assert_refuses(lambda: cluster.start(2), request, "Otherwise delete the file")
+    request.write_bytes(intact)
     identity = (directory / "node").read_bytes()
-    cluster.start(2).wait_log(message_for(marker))
-    assert has_the_key() and (directory / "set-aside/node").read_bytes() == identity and not marker.exists()
+    cluster.start(2)
+    assert has_the_key() and (directory / "set-aside/node").read_bytes() == identity and not request.exists()
 
 
 @covers("imported")

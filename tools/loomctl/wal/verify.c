@@ -17,6 +17,7 @@
 #include "plugins/internal/wal/files/recover.h"
 #include "plugins/internal/wal/files/segment.h"
 #include "plugins/internal/wal/files/snapshot.h"
+#include "plugins/internal/wal/state/node.h"
 #include "tools/loomctl/backup/backup_check.h"
 #include "tools/loomctl/cli/print.h"
 #include "tools/loomctl/cli/progress_bar.h"
@@ -224,15 +225,37 @@ static void verify_end(struct file_check *verify)
     report_fault(verify, &why);
 }
 
+/* verify_identity() checks that the body of the file `node` has the UUID of the WAL. */
+static void verify_identity(struct file_check *verify, struct loom_slice body)
+{
+    struct segment first;
+    struct error why;
+    char uuid[ID_TEXT_BYTES];
+
+    if (verify->n_segments == 0 ||
+        segment_read_header(verify->disk, verify->dir, verify->segments[0], &first, &why) != 0)
+        return;
+    id_text(first.node_uuid, uuid);
+    if (slice_take(&body, "uuid ") && slice_take(&body, uuid)) return;
+    error_set(&why, LOOM_E_CORRUPT,
+              "node: the file belongs to another data directory than the segment %016" PRIx64
+              ".dat. Restore the file that has the line 'uuid %s'",
+              verify->segments[0], uuid);
+    report_fault(verify, &why);
+}
+
 /* verify_state_files() checks the small files. A directory with a WAL must have the file `node`. */
 static void verify_state_files(struct file_check *verify)
 {
     struct error why;
 
     for (enum state_file file = 0; file < STATE_FILE_COUNT; file++) {
-        int rc = state_file_read(verify->disk, verify->dir, file, NULL, &why);
+        struct text body;
+        int rc = state_file_read(verify->disk, verify->dir, file, &body, &why);
         bool is_needed = file == STATE_FILE_NODE && verify->wal_end_position != 0;
 
+        if (rc == 0 && file == STATE_FILE_NODE) verify_identity(verify, text_bytes(&body));
+        text_free(&body);
         if (rc == 0 || (rc == STATE_FILE_MISSING && !is_needed)) continue;
         error_wrap(&why, "%s", state_file_name(file));
         report_fault(verify, &why);

@@ -125,8 +125,9 @@ static int open_all(struct reading *reading, const uint64_t *numbers, size_t n, 
         if (memcmp(segment->node_uuid, settings->node_uuid, sizeof segment->node_uuid) != 0)
             return error_set(error, LOOM_E_CORRUPT,
                              "invalid WAL segment %s/%016" PRIx64
-                             ".dat: offset 32: the segment belongs to another node. Move it out of "
-                             "this directory",
+                             ".dat: offset 32: the segment belongs to another node. Restore the "
+                             "right file 'node' if that was replaced, or else move the segment out "
+                             "of this directory",
                              settings->dir, numbers[i]);
         if (i > 0 && segment->first < segment[-1].first)
             return error_set(error, LOOM_E_CORRUPT,

@@ -89,7 +89,7 @@ int set_aside_if_requested(const struct wal_node *w, struct error *error)
     int rc = state_file_read(w->disk, w->dir, STATE_FILE_SET_ASIDE, NULL, &why);
 
     if (rc == STATE_FILE_MISSING) return 0;
-    if (rc != 0 && rc != LOOM_E_CORRUPT) return error_set(error, rc, "%s", why.text);
+    if (rc != 0) return error_set(error, rc, "%s", why.text);
     rc = visit_files(w, false, move_file);
     if (rc == 0) rc = join_path(path, w->dir, REQUEST_FILE);
     if (rc == 0) rc = w->disk->ops->unlink(w->disk, path);

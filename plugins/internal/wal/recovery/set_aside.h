@@ -14,7 +14,8 @@
  * caller must then end the process. It returns 0 or LOOM_E_IO. [any-thread] */
 int set_aside_request(const struct wal_node *w, struct error *error);
 /* set_aside_if_requested() moves the files if that was requested. The caller has locked the data
- * directory, and has not read it yet. It returns 0 or LOOM_E_IO. [init] */
+ * directory, and has not read it yet. Only an intact request gives up the data. It returns 0,
+ * LOOM_E_IO or an error of state_file_read(). [init] */
 int set_aside_if_requested(const struct wal_node *w, struct error *error);
 
 #endif

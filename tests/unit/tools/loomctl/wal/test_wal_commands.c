@@ -89,7 +89,9 @@ static const char *make_log(void)
     }
     positions[N_FRAMES] = wal_position(log);
     wal_close(log);
-    cr_assert_eq(state_file_write(disk_real(), dir, STATE_FILE_NODE, slice_of_text("whose log this is"), NULL), 0);
+    const char *identity = "uuid 61206e6f6465277320757569642e2e2e\n"; /* This is "a node's uuid..." in hexadecimal. */
+
+    cr_assert_eq(state_file_write(disk_real(), dir, STATE_FILE_NODE, slice_of_text(identity), NULL), 0);
     return dir;
 }
 
