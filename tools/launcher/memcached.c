@@ -325,7 +325,6 @@ void memcached_main(int argc, char **argv)
         fputs(settings_render(), stdout);
         launcher_finish();
     }
-    settings_put("acl.storage", "config", MEMCACHED_DEFAULT);
     become_user(config.user);
     node_execute(node_check());
 }

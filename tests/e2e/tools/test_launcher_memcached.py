@@ -117,6 +117,15 @@ def test_logins(scene):
                                               (b"default", b"one"))] == [0, 0, 0x20, 0x20]
 
 
+def test_the_environment_can_make_it_a_member(scene):
+    port, peer_port = free_port(), free_port()
+    node = start(scene, "-l 127.0.0.1", LOOMCACHE_NODE_ID="a", LOOMCACHE_CLUSTER_MODE="cache",
+                 LOOMCACHE_CLUSTER_EXPECT="1", LOOMCACHE_SERVER_PORT=str(port), LOOMCACHE_CLUSTER_PORT=str(peer_port),
+                 LOOMCACHE_NODES=f"a=127.0.0.1:{port}")
+    until(lambda: exchange(node.port, SET) == STORED, "the cluster to form")
+    assert peer_port in listening_ports(node.process.pid)
+
+
 def test_the_options_of_debian(scene):
     """These are the lines of /etc/memcached.conf, with another user. Only root can change its user."""
     user = pwd.getpwnam("nobody") if os.getuid() == 0 else pwd.getpwuid(os.getuid())
