@@ -31,10 +31,9 @@
  * the past, so the next call is checked again. */
 #define AUTHORIZED_UNCONFIRMED 1u
 
-static const char only_diagnosis[] = USERS_UNCONFIRMED
-    ": only diagnosis is available. Anything else, including backup and recovery, needs a "
-    "credential from this node's own configuration. Use server.requirepass or [users], or add one "
-    "and send SIGHUP";
+static const char needs_own_credential[] = USERS_UNCONFIRMED
+    ": this command needs a credential from this node's own configuration. Use server.requirepass "
+    "or [users], or add one and send SIGHUP";
 
 /* ---- a connection's user --------------------------------------------------------------------- */
 
@@ -254,7 +253,7 @@ static enum execute_action auth_wait_for_lease(struct acl *acl, struct call *cal
     if (acl_is_in_cache_cluster(acl->server) && LOAD_RELAXED(acl->state.is_provisional))
         return auth_refuse(call, "CLUSTERDOWN this node has not reached a majority of the cluster "
                                  "since its start. Run loomctl cluster status");
-    return auth_refuse(call, only_diagnosis);
+    return auth_refuse(call, needs_own_credential);
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
