@@ -1,11 +1,14 @@
 """This module describes the ACL categories and the required permissions of commands, as the lines of RECORD."""
+import re
+
 from kit import where
+from kit.command_examples import EXAMPLES
 from kit.command_table import entries, pairs, text
 from kit.scene import Scene
 
 RECORD = where.SOURCE / "tests" / "fixtures" / "acl-permissions.txt"
 
-# The options of these calls change the permissions. Numbers serve as the names of keys, channels and databases.
+# These calls probe how options are told from values. Numbers serve as the names of keys, channels and databases.
 CALLS_WITH_OPTIONS = {
     "set": ["3 4 get", "3 4 nx GET", "3 get"],
     "bitfield": ["3 get u8 4", "3 set u8 4 5", "3 get u8 4 INCRBY u8 5 6", "set get u8 4"],
@@ -61,10 +64,23 @@ def permissions(wire, call):
     return found
 
 
+def calls_with_keywords(wire, name, plain):
+    """Yields the plain call with each keyword of the command's examples that changes its permissions."""
+    texts = [example.commands[-1] for example in EXAMPLES if name in example.names]
+    keywords = sorted({word.lower() for text in texts for word in re.findall(r" ([A-Z]+)\b", text)} - set(plain))
+    needed = permissions(wire, plain)
+    for keyword in keywords:
+        changes = set(needed) ^ set(permissions(wire, [*plain, keyword]))
+        if any(not change.startswith(f"{keyword}=") for change in changes):  # It may also be taken for a key.
+            yield [*plain, keyword]
+
+
 def describe(wire, info):
     name, arity, categories, key_specs, subcommands = text(info[0]), info[1], info[6], info[8], info[9]
     yield f"{name}: {' '.join(map(text, categories))}"
     calls = [] if subcommands else [plain_call(name, arity, key_specs)]
+    if calls and arity < 0:
+        calls += list(calls_with_keywords(wire, name, calls[0]))
     calls += [[name, *(word.strip("_") for word in call.split())] for call in CALLS_WITH_OPTIONS.get(name, [])]
     for call in calls:
         if needed := permissions(wire, call):
