@@ -81,6 +81,7 @@ int busy_receive(struct loom_slice message)
     struct node_scripts scripts = {.until_ms = clock_boot_ms() + ANNOUNCEMENT_MS};
     uint8_t type = unpack_u8(&u);
 
+    if (u.bad) return LOOM_E_INVALID;
     if (type != SCRIPT_MESSAGE_RUNNING && type != SCRIPT_MESSAGE_KILL) return 0; /* It is newer. */
     if (type == SCRIPT_MESSAGE_RUNNING) scripts.node = unpack_u64(&u);
     scripts.newest_id = unpack_u64(&u);
