@@ -42,7 +42,7 @@ LOOM_PLUGIN(\"Tests\", \"1.0\", \"Apache-2.0\", LOOM_PROVIDES_COMMANDS(\"renamed
 ")
 add_library(fixture_renamed MODULE ${CMAKE_CURRENT_BINARY_DIR}/renamed.c)
 set_target_properties(fixture_renamed PROPERTIES
-    PREFIX "" OUTPUT_NAME command_strings_renamed C_VISIBILITY_PRESET hidden
+    PREFIX "" OUTPUT_NAME renamed_command_strings C_VISIBILITY_PRESET hidden
     INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED} LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests/fixtures)
 target_link_libraries(fixture_renamed PRIVATE loom_command_strings loom_common loom_common_base)
 add_dependencies(e2e fixture_renamed)

@@ -18,7 +18,7 @@ from kit.row_service import RowService
 from kit.until import until
 from kit.wire import Refused
 
-RENAMED = {"plugins__load": fixture("command_strings_renamed"), "plugins__commands": "renamed"}
+RENAMED = {"plugins__load": fixture("renamed_command_strings"), "plugins__commands": "renamed"}
 # K and L are keys, and AT is a Unix time in seconds. Some values have the name of an option.
 CALLS = [line.strip().split() for line in """
     GET K; MGET K L; STRLEN K; GETRANGE K 0 0; SUBSTR K 0 0; DIGEST K; LCS K L LEN;
