@@ -33,7 +33,8 @@ static uint64_t grace_bytes(const struct server *server, uint64_t limit, uint64_
 {
     static uint64_t least_bytes, shrank_ms; /* The smallest size during the grace, and its time. */
     const struct mem_limit now = mem_limit_get();
-    uint64_t bytes = mem_account_used(MEM_ACCOUNT_DATA) + now.unaccounted_bytes;
+    uint64_t bytes = mem_account_used(MEM_ACCOUNT_DATA) + now.unaccounted_bytes +
+                     mem_used(MEM_EFFECT); /* An evicted value is kept until the commit. */
     uint64_t above = now.limit_bytes != 0 ? excess_of(now.limit_bytes, limit) : UINT64_MAX;
 
     if (bytes < least_bytes) least_bytes = bytes, shrank_ms = clock_boot_ms();

@@ -648,6 +648,25 @@ def test_no_write_is_refused_if_all_limits_are_lowered_below_the_data(scene, mod
         assert_identical(nodes)
 
 
+@pytest.mark.elections("3s")
+def test_a_lowered_limit_waits_for_the_commit_of_the_evictions(scene):
+    """Until then, the leader keeps the evicted values for a rollback."""
+    nodes = Containers(scene, "replicated", LARGE)
+    write(nodes.nodes[0], "big", 30_000, DATA)
+    leader, *followers = (nodes.nodes[i] for i in nodes.by_role())
+    with leader.wire() as wire:
+        for node in followers:
+            node.pause()
+        assert wire.ask("CONFIG", "SET", "server.process_memory_max", "220MiB") == "OK"
+        until(lambda: wire.info("memory")["mem_account_data"] < 100 * MIB, "the evictions")
+        assert wire.ask("CONFIG", "SET", "server.idle_timeout", "1h") == "OK"  # This applies the limit again.
+        memory = wire.info("memory")
+    for node in followers:
+        node.resume()
+    assert memory["mem_account_writes"] > DATA / 2 and memory["mem_available"] > 0
+    until(lambda: 0 < leader.info()["mem_available"] < 100 * MIB, "the new limit")
+
+
 def test_a_slow_snapshot_does_not_keep_the_memory_of_a_lowered_limit(scene):
     nodes = Containers(scene, "wal", LARGE, snapshot__rate="1MiB")
     write(node := nodes.nodes[0], "big", 30_000, DATA)
