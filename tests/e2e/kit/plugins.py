@@ -22,7 +22,8 @@ def answer(node, *words):
 
 
 def wal_bytes(node):
-    return node.metrics()["loomcache_wal_bytes_total"]
+    """Asks INFO, because a node caches its page of metrics while requests arrive in quick succession."""
+    return node.info()["wal_bytes"]
 
 
 def scales(release):
