@@ -37,14 +37,6 @@ struct mem_limit {
  * microseconds. Call it periodically. */
 void mem_limit_set(uint64_t limit_bytes, uint64_t reserve_bytes);
 struct mem_limit mem_limit_get(void);
-/* mem_limit_part() returns one of n_parts of the limit. It bounds a cache or a history, because no
- * client is charged for that memory, and so no eviction of a client takes it back. */
-static inline uint64_t mem_limit_part(uint64_t n_parts)
-{
-    uint64_t limit_bytes = mem_limit_get().limit_bytes;
-
-    return limit_bytes != 0 ? limit_bytes / n_parts : UINT64_MAX;
-}
 
 /* mem_available_bytes() is negative while the reserve is in use, and huge without a limit. It costs
  * two loads. */

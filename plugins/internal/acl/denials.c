@@ -5,8 +5,8 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
-#include "core/base/mem_limit.h"
 #include "core/base/metric.h"
+#include "plugins/internal/common/mem_limit_part.h"
 
 #define LIMIT_PARTS 32u /* The list may use one of this many parts of the process's memory. */
 #define MERGE_WINDOW_MS 60000u

@@ -4,7 +4,7 @@
 #include <sys/param.h>
 
 #include "core/base/mem.h"
-#include "core/base/mem_limit.h"
+#include "plugins/internal/common/mem_limit_part.h"
 
 /* The table comes out of the work memory, which is scarce in a small container.
  * It gets one key for this much of the process limit, and so has its full size from 224 MiB. */

@@ -7,11 +7,11 @@
 
 #include "core/base/hash.h"
 #include "core/base/mem.h"
-#include "core/base/mem_limit.h"
 #include "core/base/metric.h"
 #include "core/command/script_host.h"
 #include "core/store/effects.h"
 #include "core/store/logged.h"
+#include "plugins/internal/common/mem_limit_part.h"
 
 #define HEAD_BYTES 4u
 #define LIMIT_PARTS 8u

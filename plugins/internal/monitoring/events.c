@@ -5,9 +5,9 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/base/mem_limit.h"
 #include "core/base/metric.h"
 #include "core/command/execute.h"
+#include "plugins/internal/common/mem_limit_part.h"
 
 #define LIMIT_PARTS 32u /* A ring may use one of this many parts of the process's memory. */
 

@@ -18,6 +18,7 @@
 #include "plugins/internal/cluster/forwarding/reroute.h"
 #include "plugins/internal/cluster/forwarding/slow_command.h"
 #include "plugins/internal/cluster/group/read_report.h"
+#include "plugins/internal/common/mem_limit_part.h"
 #include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/state/request_execute.h"
 #include "plugins/internal/wal/write/worker.h"

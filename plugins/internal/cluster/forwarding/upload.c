@@ -5,6 +5,7 @@
 #include "core/base/random.h"
 #include "core/command/transaction.h"
 #include "plugins/internal/cluster/forwarding/forwarding_layer.h"
+#include "plugins/internal/common/mem_limit_part.h"
 #include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/write/batch.h"
 

@@ -13,6 +13,7 @@
 #include "core/store/extension.h"
 #include "core/store/object.h"
 #include "core/store/prefetch.h"
+#include "plugins/internal/common/mem_limit_part.h"
 #include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_record.h"
 #include "plugins/internal/wal/records/load_eviction.h"

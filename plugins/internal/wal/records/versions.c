@@ -3,10 +3,10 @@
 
 #include "core/base/hash.h"
 #include "core/base/mem.h"
-#include "core/base/mem_limit.h"
 #include "core/base/metric.h"
 #include "core/base/random.h"
 #include "core/store/effects.h"
+#include "plugins/internal/common/mem_limit_part.h"
 
 #define CAPACITY_MIN 16u
 #define DB_MASK UINT64_C(15)

@@ -6,6 +6,7 @@
 #include "core/base/clock.h"
 #include "core/store/compact.h"
 #include "core/store/logged.h"
+#include "plugins/internal/common/mem_limit_part.h"
 #include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/checkpoint.h"
 #include "plugins/internal/wal/records/transaction_log.h"
