@@ -28,7 +28,7 @@ static struct {
     int statm_fd;
     int64_t previous_unaccounted_bytes;
     struct mem_waste waste;
-    int64_t resident_bytes, used_bytes; /* Their values when the waste was measured. */
+    int64_t used_bytes; /* Like figures.resident_bytes, it is measured with the waste. */
 } process = {UNLIMITED_BYTES, UNLIMITED_BYTES, .lock = PTHREAD_MUTEX_INITIALIZER, .statm_fd = -1};
 
 /* Every write reads this, so it does not share a cache line with the figures that change. */
@@ -53,13 +53,15 @@ static int64_t anonymous_bytes(void)
 static int64_t measure_resident(int64_t used)
 {
     int64_t resident = anonymous_bytes(), reserve = (int64_t)process.figures.reserve_bytes;
-    int64_t change = llabs(resident - process.resident_bytes) + llabs(used - process.used_bytes);
-    bool is_small = resident < reserve && process.resident_bytes < reserve;
+    int64_t before = (int64_t)process.figures.resident_bytes;
+    int64_t change = llabs(resident - before) + llabs(used - process.used_bytes);
 
     /* Asking the allocator costs far more than reading the size of the process. */
-    if (process.resident_bytes != 0 && (is_small || change < reserve / 32)) return resident;
+    if (before != 0 && (MAX(resident, before) < reserve || change < reserve / 32)) return resident;
     process.used_bytes = used;
-    return process.resident_bytes = mem_measure_waste(&process.waste) ? anonymous_bytes() : 0;
+    resident = mem_measure_waste(&process.waste) ? anonymous_bytes() : 0;
+    STORE_RELAXED(process.figures.resident_bytes, (uint64_t)resident);
+    return resident;
 }
 
 /* measure_process() updates the unaccounted memory, and returns free pages to the kernel if
@@ -133,9 +135,10 @@ struct mem_limit mem_limit_get(void)
 {
     const struct mem_limit *f = &process.figures;
 
-    return (struct mem_limit){LOAD_RELAXED(f->limit_bytes), LOAD_RELAXED(f->reserve_bytes),
-                              LOAD_RELAXED(f->unaccounted_bytes), LOAD_RELAXED(f->n_refusals),
-                              (uint64_t)LOAD_RELAXED(process.wanted_bytes)};
+    return (struct mem_limit){
+        LOAD_RELAXED(f->limit_bytes),       LOAD_RELAXED(f->reserve_bytes),
+        LOAD_RELAXED(f->unaccounted_bytes), LOAD_RELAXED(f->resident_bytes),
+        LOAD_RELAXED(f->n_refusals),        (uint64_t)LOAD_RELAXED(process.wanted_bytes)};
 }
 
 int64_t mem_available_bytes(void)

@@ -29,6 +29,7 @@ struct mem_limit {
     uint64_t limit_bytes; /* 0 means no limit, which is the initial state. */
     uint64_t reserve_bytes;
     uint64_t unaccounted_bytes;
+    uint64_t resident_bytes; /* It includes free pages, and is 0 with a sanitizer's allocator. */
     uint64_t n_refusals;
     uint64_t wanted_bytes; /* The amount that mem_prepay() lacks, and that counts as unavailable. */
 };

@@ -38,6 +38,9 @@ static uint64_t grace_bytes(const struct server *server, uint64_t limit, uint64_
     uint64_t above = now.limit_bytes != 0 ? excess_of(now.limit_bytes, limit) : UINT64_MAX;
 
     if (bytes < least_bytes) least_bytes = bytes, shrank_ms = clock_boot_ms();
+    /* Freed pages count until the kernel has them, and another thread may be slow to purge. */
+    if (limit != 0 && above != 0 && bytes + spare_bytes <= limit) mem_purge();
+    bytes += excess_of(now.resident_bytes, mem_total_used() + now.unaccounted_bytes);
     if (limit != 0 && above != 0 && server->store != NULL && bytes + spare_bytes > limit &&
         (sizing_given_limit(server->config) == 0 ||
          (can_shrink(server->store, server->config) && clock_boot_ms() < shrank_ms + STALL_MS)))

@@ -6,6 +6,7 @@
 #include <loomcache/exporter.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -546,5 +547,34 @@ Test(rss, writes_are_refused_while_the_process_is_too_large)
     UNTIL(mem_is_full());
     cr_assert_eq(config_set(kit.server.config, &off, 1, &at, &error), 0, "%s", error.text);
     UNTIL(!mem_is_full());
+    uv_close((uv_handle_t *)&kit.server.memory_timer, NULL);
+}
+
+/* The mapping stands for pages that another thread is purging. They are resident, but the allocator reports them
+ * neither as used nor as free. */
+Test(rss, a_lowered_limit_waits_until_the_kernel_has_the_freed_pages)
+{
+    const struct config_pair much = {slice_of_text("server.process_memory_max"), slice_of_text("1GiB")};
+    const struct config_pair less = {slice_of_text("server.process_memory_max"), slice_of_text("128MiB")};
+    const size_t bytes = 128 << 20;
+    struct mem_waste waste;
+    struct error error = {0};
+    size_t at;
+
+    if (!mem_measure_waste(&waste)) cr_skip_test("a sanitizer has its own allocator");
+    cr_assert_eq(config_set(kit.server.config, &much, 1, &at, &error), 0, "%s", error.text);
+    process_apply_limit(&kit.server);
+    void *pages = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
+
+    cr_assert_neq(pages, MAP_FAILED);
+    process_apply_limit(&kit.server);
+    cr_assert_eq(config_set(kit.server.config, &less, 1, &at, &error), 0, "%s", error.text);
+    process_apply_limit(&kit.server);
+    cr_assert(!mem_is_short());
+
+    munmap(pages, bytes);
+    process_watch_memory(&kit.server);
+    UNTIL(mem_limit_get().limit_bytes <= bytes);
+    cr_assert(!mem_is_short());
     uv_close((uv_handle_t *)&kit.server.memory_timer, NULL);
 }
