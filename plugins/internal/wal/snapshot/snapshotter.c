@@ -261,6 +261,9 @@ static void report_result(struct capture *t, const struct snapshot_totals *total
     uint64_t took_ms = (clock_monotonic_ns() - t->started_ns) / 1000000;
     struct wal_node_status *status = &w->status;
 
+    /* The cause is logged first, because SAVE and the doctor refer to it after a failure. */
+    if (rc == LOOM_E_CANCELLED) LOG_INFO("wal", "%s", error->text);
+    else if (rc != 0) LOG_ERROR("wal", "snapshot failed: %s", error->text);
     show_progress(t);
     pthread_mutex_lock(&w->status_lock);
     status->snapshot_running = false;
@@ -281,8 +284,6 @@ static void report_result(struct capture *t, const struct snapshot_totals *total
                  "snapshot complete: number %" PRIu64 ", %" PRIu64 " records, %" PRIu64
                  " bytes in %" PRIu64 " ms",
                  t->cut.sequence, totals->n_records, totals->disk_bytes, took_ms);
-    else if (rc == LOOM_E_CANCELLED) LOG_INFO("wal", "%s", error->text);
-    else LOG_ERROR("wal", "snapshot failed: %s", error->text);
     if (rc == 0 && t->is_stale) LOG_WARN("wal", SNAPSHOT_STALE);
 }
 
