@@ -29,12 +29,14 @@ def test_replicas(scene):
     node = cluster.start(0, cluster__replicas=3)
     node.wait_log("edit of cluster-wide settings postponed: node-1 cannot apply it: cannot change the number of")
     assert shown(node, "cluster.replicas") == "1"
-    for i in (1, 2):
+    # The edit takes effect with the third node, because it needs the files of all members but one.
+    for i, in_file, in_effect in (1, 5, "1"), (2, 3, "3"):
         cluster.nodes.append(None)
         cluster.ports.append(scene.port_with_peer())
-        joiner = cluster.start(i, cluster__replicas=5 if i == 1 else 3)
+        cluster.start(i, cluster__replicas=in_file)
         cluster.ready()
-        until(lambda joiner=joiner: shown(joiner, "cluster.replicas") == "1", "the value")
+        until(lambda value=in_effect: all(shown(node, "cluster.replicas") == value for node in cluster.nodes),
+              f"all members to show {in_effect}")
     cluster.stop(1)
     cluster.start(1, cluster__replicas=3)
     until(lambda: len(cluster.status(0)["voters"][0]) == 3, "three voters", 60)
