@@ -101,8 +101,9 @@ COPY --from=build /stage/files/ /
 
 # A container's loopback interface is unreachable from outside, so all ports listen on every
 # address. Without a password this requires allow_open, and the node logs a warning at startup. Only
-# the published ports and the network then restrict access, so set LOOMCACHE_SERVER_REQUIREPASS on
-# an untrusted network. Every other setting is available as LOOMCACHE_<SECTION>_<KEY>.
+# the published ports and the network then restrict access. On an untrusted network, set
+# LOOMCACHE_SERVER_REQUIREPASS, and set allow_open to false so that a cluster requires a secret.
+# Every other setting is available as LOOMCACHE_<SECTION>_<KEY>.
 ENV LOOMCACHE_SERVER_BIND=* \
     LOOMCACHE_SERVER_ALLOW_OPEN=true \
     LOOMCACHE_HEALTH_BIND=* \

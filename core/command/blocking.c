@@ -82,7 +82,7 @@ const struct command command_defs_blocking[] = {
             "cluster", "1.0.0", "wait-id key [key ...]",
             "Internal command that a node sends to remove its blocked client from the wait queues "
             "of the keys.",
-            CMD_KEYS(2, -1, 1), .no_undo_argc = LOOM_ANY_ARGC),
+            CMD_KEYS(2, -1, 1), .no_undo_argc = LOOM_ANY_ARGC, .acl.redis_commands = ""),
     {.name = NULL},
 };
 

@@ -42,11 +42,10 @@ bool config_redis_size(const char *text, uint64_t *ret)
     return rc == 0;
 }
 
-/* config_translate_for() converts the Redis value of one key. A setting that Redis' name cannot
+/* config_translate() converts the Redis value of one key. A setting that Redis' name cannot
  * change still accepts its present value. The result is then 0, with has_only_also set. */
-static int config_translate_for(const struct config *config, const struct config_key *key,
-                                const char *value, struct config_translation *ret,
-                                struct error *error)
+static int config_translate(const struct config *config, const struct config_key *key,
+                            const char *value, struct config_translation *ret, struct error *error)
 {
     const struct config_def *def = &key->def;
     uint64_t n;
@@ -74,15 +73,11 @@ static int config_translate_for(const struct config *config, const struct config
                      PRINTABLE(64, ret->text));
 }
 
-/* config_translate() converts a Redis name and value to a LoomCache key and value. */
-static int config_translate(const struct config *config, const char *name, const char *value,
-                            struct config_key **ret_key, struct config_translation *ret,
-                            struct error *error)
+static int refuse_unknown_setting(const struct config *config, const char *name,
+                                  struct error *error)
 {
     char suggestion[CONFIG_NAME_MAX] = "";
 
-    if ((*ret_key = config_find_any(config, name)) != NULL)
-        return config_translate_for(config, *ret_key, value, ret, error);
     for (size_t i = 0; i < config->state->n_keys; i++) {
         const struct config_key *key = &config->state->keys[i];
         bytes_suggest(name, key->name, suggestion, sizeof suggestion);
@@ -98,15 +93,9 @@ static int config_translate(const struct config *config, const char *name, const
 static int config_encode(const struct config *config, const char *name, struct loom_slice bytes,
                          char ret[OPTION_TEXT_MAX], struct error *error)
 {
-    const struct config_key *named = config_find(config, name);
+    const struct config_key *key = config_find_any(config, name);
 
-    for (size_t i = 0; i < config->state->n_defs; i++) {
-        const struct config_key *key = &config->state->keys[i];
-        bool is_named =
-            key == named || (key->def.redis != NULL && strcasecmp(key->def.redis, name) == 0);
-
-        if (is_named && key->def.encode != NULL && key->def.encode(bytes, ret)) return 0;
-    }
+    if (key != NULL && key->def.encode != NULL && key->def.encode(bytes, ret)) return 0;
     if (bytes.len >= OPTION_TEXT_MAX || memchr(bytes.data, '\0', bytes.len))
         return error_set(error, LOOM_E_CONFIG, "expected text of at most %d bytes without NUL",
                          OPTION_TEXT_MAX - 1);
@@ -169,8 +158,10 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
 
     if (rc != 0) return rc;
     if (key != NULL) return config_batch_stage(config, batch, key, value, at, error);
+    if ((key = config_find_any(config, name)) == NULL)
+        return refuse_unknown_setting(config, name, error);
     memcpy(translated.text, value, strlen(value));
-    rc = config_translate(config, name, value, &key, &translated, error);
+    rc = config_translate(config, key, value, &translated, error);
     if (rc == 0 && !translated.has_only_also)
         rc = config_batch_stage(config, batch, key, translated.text, at, error);
     for (size_t i = 0; i < CONFIG_ALSO_MAX && rc == 0; i++) {
@@ -182,7 +173,25 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
     return rc;
 }
 
-/* set_pairs() needs the lock. */
+/* check_protected() accepts the present value, with which a client has a certificate read again.
+ * It does not accept the present secret, because the reply would confirm a guess. */
+static int check_protected(const struct config *config, const struct config_pair *pair,
+                           struct error *error)
+{
+    char name[CONFIG_NAME_MAX] = "";
+
+    if (pair->name.len < sizeof name) memcpy(name, pair->name.data, pair->name.len);
+    const struct config_key *key = config_find_any(config, name);
+
+    if (key == NULL || pair->is_privileged || !config_is_protected(key->plugin, &key->def.option) ||
+        !config_is_live(config, key) || /* config_batch_stage() then refuses any change. */
+        (slice_equal(pair->value, slice_of_text(key->text)) && !(key->def.secret && *key->text)))
+        return 0;
+    return error_set(error, LOOM_E_CONFIG, CONFIG_PROTECTED_ERROR, key->name);
+}
+
+/* set_pairs() needs the lock. It checks the protection of all pairs before it stages any, because
+ * the first cluster-wide key passes the whole change to the cluster plugin. */
 static int set_pairs(struct config *config, const struct config_pair *pairs, size_t n_pairs,
                      bool renews, const struct config_trial *trial, size_t *ret_at,
                      struct error *error)
@@ -193,10 +202,10 @@ static int set_pairs(struct config *config, const struct config_pair *pairs, siz
 
     for (at = 0; renews && at < n_pairs && rc == 0; at++)
         if ((rc = config_renew_named(config, &pairs[at], error)) != 0) *ret_at = at;
-    for (at = 0; at < n_pairs && rc == 0; at++) {
-        rc = config_batch_add(config, &batch, &pairs[at], at, error);
-        if (rc != 0) *ret_at = at;
-    }
+    for (at = 0; !config->state->is_agreed && at < n_pairs && rc == 0; at++)
+        if ((rc = check_protected(config, &pairs[at], error)) != 0) *ret_at = at;
+    for (at = 0; at < n_pairs && rc == 0; at++)
+        if ((rc = config_batch_add(config, &batch, &pairs[at], at, error)) != 0) *ret_at = at;
     if (rc == 0 && batch.n > 0) {
         rc = config_commit(config, batch.changes, batch.n, CONFIG_FROM_CLIENT, &at, error);
         if (rc != 0) *ret_at = batch.pair_of[at];

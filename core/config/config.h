@@ -277,6 +277,7 @@ bool config_lock_briefly(struct config *config);
 
 struct config_pair {
     struct loom_slice name, value;
+    bool is_privileged; /* Only such a pair can change a key with config_is_protected(). */
 };
 /* config_set() implements CONFIG SET. It applies all pairs or none. A name is either LoomCache's
  * ("server.max_clients") or Redis' ("maxclients"), and is case-insensitive. On an error, *ret_at is
@@ -285,6 +286,9 @@ struct config_pair {
 int config_set(struct config *config, const struct config_pair *pairs, size_t n_pairs,
                size_t *ret_at, struct error *error);
 #define CONFIG_E_AGREEMENT LOOM_E_CANCELLED
+#define CONFIG_PROTECTED_ERROR                                                                     \
+    "can't set protected config: change %s in the configuration file or through "                  \
+    "server.admin_socket, or allow that with server.enable_protected_configs"
 
 /* config_set_agreed() is config_set() for the cluster plugin, which may change every live key. With
  * a trial, it only checks that the change would succeed, and passes each key to staged(), unless

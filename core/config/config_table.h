@@ -207,6 +207,14 @@ static inline bool config_needs_agreement(const struct config *config, const str
 {
     return key->def.scope == CONFIG_CLUSTER_WIDE && config_is_clustered(config);
 }
+/* config_is_protected() returns true for an option that may hold a path, an address or a credential
+ * (see LOOM_OPTION_UNPROTECTED). `plugin` is NULL for a setting of the core or a module. */
+static inline bool config_is_protected(const struct plugin *plugin, const struct loom_option *o)
+{
+    if (plugin != NULL && plugin->kind == PLUGIN_EVICTION) return false;
+    return (o->type == LOOM_OPT_STR || (o->flags & LOOM_OPTION_SECRET)) &&
+           !(o->flags & LOOM_OPTION_UNPROTECTED);
+}
 /* config_why_unused() returns the result of the why_unused() hook of the key's table, or NULL. */
 const char *config_why_unused(const struct config *config, const struct config_key *key);
 /* config_scope_of() returns the scope of a plugin's option. */

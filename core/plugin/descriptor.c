@@ -109,7 +109,7 @@ static int check_eviction(const void *table, struct error *error)
     return 0;
 }
 
-#define OPTIONS_ANY (LOOM_OPTION_REQUIRED | LOOM_OPTION_SECRET)
+#define OPTIONS_ANY (LOOM_OPTION_REQUIRED | LOOM_OPTION_SECRET | LOOM_OPTION_UNPROTECTED)
 
 static const struct kind {
     const char *name, *noun, *id;

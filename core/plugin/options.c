@@ -300,14 +300,6 @@ bool option_equal(const struct option_value *a, const struct option_value *b)
     }
 }
 
-bool option_is_default(const struct loom_option *option, const struct option_value *value)
-{
-    struct option_value default_value;
-
-    return option_parse(option, option->default_value, &default_value, NULL) == 0 &&
-           option_equal(&default_value, value);
-}
-
 /* --- value to text ---------------------------------------------------------------------------- */
 
 static void format_with_unit(uint64_t value, const struct unit *units, char *at, size_t bytes)

@@ -90,7 +90,6 @@ char *option_env_name(const char *section, const char *key, char *at, size_t byt
 void option_store(const struct loom_option *option, void *instance,
                   const struct option_value *value);
 void option_load(const struct loom_option *option, const void *instance, struct option_value *ret);
-bool option_is_default(const struct loom_option *option, const struct option_value *value);
 bool option_equal(const struct option_value *a, const struct option_value *b);
 
 /* option_format() formats a value as a user would write it ("64MiB", "250ms"), so that it parses

@@ -304,19 +304,29 @@ struct guess {
     char near[OPTION_KEY_MAX]; /* The most similar name, or "" if there is none. */
 };
 
-static void guess_by_files(struct guess *guess, const char *dir)
+/* scan_search_path() visits each file that is named like a plugin. It improves the guess with the
+ * name, or without a guess loads the file, unless an earlier directory has provided that plugin. */
+static int scan_search_path(struct registry *registry, struct guess *guess, struct error *error)
 {
-    struct dirent **entries = NULL;
-    char name[OPTION_KEY_MAX];
+    char path[PATH_MAX], name[OPTION_KEY_MAX];
     enum plugin_kind kind;
-    int n = scandir(dir, &entries, NULL, alphasort);
+    int rc = 0;
 
-    for (int i = 0; i < n; i++) {
-        if (parse_file_name(entries[i]->d_name, &kind, name) && kind == guess->kind)
-            bytes_suggest(guess->name, name, guess->near, sizeof guess->near);
-        free(entries[i]);
+    for (size_t d = 0; d < registry->n_dirs; d++) {
+        struct dirent **entries = NULL;
+        int n = scandir(registry->dirs[d], &entries, NULL, alphasort);
+
+        for (int i = 0; i < n; free(entries[i++])) {
+            if (rc != 0 || !parse_file_name(entries[i]->d_name, &kind, name)) continue;
+            snprintf(path, sizeof path, "%s/%s", registry->dirs[d], entries[i]->d_name);
+            if (guess != NULL && kind == guess->kind)
+                bytes_suggest(guess->name, name, guess->near, sizeof guess->near);
+            if (guess == NULL && find_loaded(registry, kind, name) == NULL)
+                rc = load_path(registry, path, error);
+        }
+        free(entries);
     }
-    free(entries);
+    return rc;
 }
 
 bool registry_has(const struct registry *registry, enum plugin_kind kind, const char *name)
@@ -329,7 +339,7 @@ bool registry_has(const struct registry *registry, enum plugin_kind kind, const 
     return in_search_path(registry, file, path, sizeof path);
 }
 
-static int refuse_absent(const struct registry *registry, enum plugin_kind kind, const char *name,
+static int refuse_absent(struct registry *registry, enum plugin_kind kind, const char *name,
                          const char *file, struct error *error)
 {
     const char *shown = PRINTABLE(OPTION_KEY_MAX + 4, name);
@@ -341,7 +351,7 @@ static int refuse_absent(const struct registry *registry, enum plugin_kind kind,
     for (size_t i = 0; i < registry->n_plugins; i++)
         if (registry->plugins[i]->kind == kind)
             bytes_suggest(name, registry->plugins[i]->name, guess.near, sizeof guess.near);
-    for (size_t i = 0; i < registry->n_dirs; i++) guess_by_files(&guess, registry->dirs[i]);
+    scan_search_path(registry, &guess, NULL);
     return error_set(error, LOOM_E_CONFIG, "cannot find %s \"%s\" (%s) in %.250s%s%s%s%s",
                      plugin_kind_noun(kind), shown, file, registry->path, DID_YOU_MEAN(guess.near),
                      *guess.near ? "" : ". Install it there, or choose another one");
@@ -372,34 +382,9 @@ int registry_find(struct registry *registry, enum plugin_kind kind, const char *
     return 0;
 }
 
-static int load_directory(struct registry *registry, const char *dir, struct error *error)
-{
-    struct dirent **entries = NULL;
-    char path[PATH_MAX], name[OPTION_KEY_MAX];
-    enum plugin_kind kind;
-    int rc = 0, n = scandir(dir, &entries, NULL, alphasort);
-
-    for (int i = 0; i < n; i++) {
-        /* The first directory takes precedence. */
-        bool is_new = parse_file_name(entries[i]->d_name, &kind, name) &&
-                      find_loaded(registry, kind, name) == NULL;
-        if (rc == 0 && is_new) {
-            snprintf(path, sizeof path, "%s/%s", dir, entries[i]->d_name);
-            rc = load_path(registry, path, error);
-        }
-        free(entries[i]);
-    }
-    free(entries);
-    return rc;
-}
-
 int registry_load_all(struct registry *registry, struct error *error)
 {
-    int rc = 0;
-
-    for (size_t i = 0; i < registry->n_dirs && rc == 0; i++)
-        rc = load_directory(registry, registry->dirs[i], error);
-    return rc;
+    return scan_search_path(registry, NULL, error);
 }
 
 /* --- later builds (builds.h) ------------------------------------------------------------------ */

@@ -90,7 +90,7 @@ static int translate_group(char words[4][32], struct config_translation *ret, st
         snprintf(ret->also_texts[at], sizeof ret->also_texts[at], "%" PRIu64 "%s", n[i],
                  i == 2 ? "s" : "B");
         ret->also[at] = (struct config_pair){slice_of_text(class_settings[kind][i]),
-                                             slice_of_text(ret->also_texts[at])};
+                                             slice_of_text(ret->also_texts[at]), false};
     }
     return 0;
 }
@@ -432,7 +432,7 @@ static const struct config_def defs[] = {
         "password is required. Use requirepass_file to read the password from a file. "
         "In a cluster, SIGHUP can change it, but CONFIG SET cannot.",
         .secret = true, .encode = encode_password, .apply = apply_password, .always_applied = true,
-        .redis = "requirepass"),
+        .redis = "requirepass", .option.flags = LOOM_OPTION_UNPROTECTED),
     CONFIG_DEF("server", "persistence_enabled", BOOL, server.persistence_enabled, "false", 0, 0,
         "Whether the data is stored on disk, in persistence.dir. If false, it is kept only in "
         "memory.",
@@ -586,16 +586,17 @@ static const struct config_def defs[] = {
         "nothing is evicted and writes fail. With volatile-NAME, only keys with a TTL are "
         "evicted. Redis' policy names are accepted too.",
         .apply = apply_eviction, .can_evict = true, .redis = "maxmemory-policy", .get = get_policy,
-        .set = set_policy, .can_apply = plugins_can_apply_policy, .scope = CONFIG_CLUSTER_WIDE),
+        .set = set_policy, .can_apply = plugins_can_apply_policy, .scope = CONFIG_CLUSTER_WIDE,
+        .option.flags = LOOM_OPTION_UNPROTECTED),
 
     CONFIG_DEF("discovery", "plugin", STR, discovery.plugin, "static", 0, OPTION_KEY_MAX - 1,
         "The discovery plugin that supplies the addresses of the other nodes.",
-        .apply = plugins_apply_node_wide),
+        .apply = plugins_apply_node_wide, .option.flags = LOOM_OPTION_UNPROTECTED),
 
     CONFIG_DEF("exporter", "plugins", STR, exporter.plugins, "prometheus", 0, 400,
         "The exporter plugins that publish the metrics, separated by commas. If empty, no "
         "metrics are published.",
-        .apply = plugins_apply_node_wide),
+        .apply = plugins_apply_node_wide, .option.flags = LOOM_OPTION_UNPROTECTED),
 
     CONFIG_DEF("plugins", "path", STR, plugins.path, "", 0, 2048,
         "The directories that are searched for plugins, separated by colons. If empty, plugins/ "

@@ -67,7 +67,8 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
 static const struct loom_option options[] = {
     LOOM_OPTION(U32, "port", struct exporter, port, "9091", 1, 65535,
                 "The TCP port that serves /metrics.json."),
-    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, STR, "prefix", struct exporter, prefix, "", 0, 0,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE | LOOM_OPTION_UNPROTECTED, STR, "prefix", struct exporter,
+                      prefix, "", 0, 0,
                       "Only metrics with this name prefix are exported. Empty means all metrics."),
     LOOM_OPTION_END,
 };

@@ -22,7 +22,8 @@ def main(directory):
     try:
         node = scene.node(plugins__load=",".join(map(str, files)), eviction__policy="mine", storage__max_items=100,
                           plugins__commands="mine,macro", discovery__plugin="mine", discovery_DOT_mine__path=peers,
-                          protocol_DOT_mine__port=lines_port, protocol_DOT_mine__database=0)
+                          protocol_DOT_mine__port=lines_port, protocol_DOT_mine__database=0,
+                          server__enable_protected_configs="local")
         with socket.create_connection(("127.0.0.1", lines_port), 20) as client:
             client.sendall(b"set k v\nget k\nquit\n")
             assert client.makefile("rb").read() == b"OK\nVALUE 1\nv\n"

@@ -229,6 +229,9 @@ static const struct rule rules[] = {
     {"log-format", .setting = "log.format", REDIS_CHOICE, "legacy=text logfmt=text json"},
     {"pidfile", .setting = "launcher.pid_file"},
     {"enable-debug-command", .setting = "launcher.debug", REDIS_CHOICE, "no yes local"},
+    {"enable-module-command", .setting = "launcher.module", REDIS_CHOICE, "no yes local"},
+    {"enable-protected-configs", .setting = "server.enable_protected_configs", REDIS_CHOICE,
+     "no yes local"},
 
     {"tls-port", .setting = "tls.port", REDIS_NUMBER, ""},
     {"tls-cert-file", .setting = "tls.cert_file"},

@@ -65,7 +65,7 @@ const char *const redis_ignored[REDIS_TYPES] = {
         "bio-cpulist bio_cpulist cluster-announce-client-ipv4 cluster-announce-client-ipv6 "
         "cluster-announce-hostname cluster-announce-human-nodename cluster-announce-ip "
         "cluster-config-file cluster-config-save-behavior cluster-preferred-endpoint-type "
-        "cluster-slot-stats-enabled debug-context enable-module-command enable-protected-configs "
+        "cluster-slot-stats-enabled debug-context "
         "hash-seed ignore-warnings log-timestamp-format masterauth masteruser oom-score-adj "
         "primaryauth primaryuser proc-title-template propagation-error-behavior rdb-version-check "
         "repl-diskless-load replica-announce-ip req-res-logfile sanitize-dump-payload "

@@ -389,11 +389,13 @@ static void fini(void *self)
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_OPTION_REQUIRED, STR, "name", struct dns, name, "cache.example.", 0, 0,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_REQUIRED | LOOM_OPTION_UNPROTECTED, STR, "name", struct dns, name,
+                      "cache.example.", 0, 0,
                       "DNS name to look up. End it with a dot to bypass the system's search list."),
-    LOOM_OPTION(STR, "service", struct dns, service, "_cache._tcp", 0, 0,
-                "Prefix that is put before the name for the SRV query. If it is empty, SRV records "
-                "are not queried."),
+    LOOM_OPTION_FLAGS(
+        LOOM_OPTION_UNPROTECTED, STR, "service", struct dns, service, "_cache._tcp", 0, 0,
+        "Prefix that is put before the name for the SRV query. If it is empty, SRV records "
+        "are not queried."),
     LOOM_OPTION(U32, "port", struct dns, port, "7654", 1, 65535,
                 "Client port of the peers that are found through A and AAAA records, which contain "
                 "no port."),

@@ -57,22 +57,27 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
 static void refresh(void *self) { statefulset_refresh(&((struct kubernetes *)self)->set); }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_OPTION_REQUIRED, STR, "service", struct kubernetes, options.service,
-                      "loomcache-headless", 0, 0,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_REQUIRED | LOOM_OPTION_UNPROTECTED, STR, "service",
+                      struct kubernetes, options.service, "loomcache-headless", 0, 0,
                       "Name of the headless Service that selects the pods of the cluster."),
-    LOOM_OPTION(STR, "namespace", struct kubernetes, options.namespace, "", 0, 0,
-                "Namespace of the Service. If it is empty, the pod's namespace is used."),
-    LOOM_OPTION(STR, "port_name", struct kubernetes, options.port_name, "cache", 0, 63,
-                "Name of the client port in the Service."),
-    LOOM_OPTION(STR, "peer_port_name", struct kubernetes, options.peer_port_name, "peer", 1, 63,
-                "Name of the peer port in the Service. Without such a port, the client port plus "
-                "10000 is used."),
+    LOOM_OPTION_FLAGS(LOOM_OPTION_UNPROTECTED, STR, "namespace", struct kubernetes,
+                      options.namespace, "", 0, 0,
+                      "Namespace of the Service. If it is empty, the pod's namespace is used."),
+    LOOM_OPTION_FLAGS(LOOM_OPTION_UNPROTECTED, STR, "port_name", struct kubernetes,
+                      options.port_name, "cache", 0, 63, "Name of the client port in the Service."),
+    LOOM_OPTION_FLAGS(
+        LOOM_OPTION_UNPROTECTED, STR, "peer_port_name", struct kubernetes, options.peer_port_name,
+        "peer", 1, 63,
+        "Name of the peer port in the Service. Without such a port, the client port plus "
+        "10000 is used."),
     LOOM_OPTION(BOOL, "read_replica_count", struct kubernetes, options.read_replicas, "true", 0, 0,
                 "If true, the plugin reads the replica count of the StatefulSet, so that scaling "
                 "down removes members from the cluster."),
-    LOOM_OPTION(STR, "statefulset", struct kubernetes, options.statefulset, "", 0, 0,
-                "Name of the pod's StatefulSet. If it is empty, it is the host name without its "
-                "ordinal."),
+    LOOM_OPTION_FLAGS(
+        LOOM_OPTION_UNPROTECTED, STR, "statefulset", struct kubernetes, options.statefulset, "", 0,
+        0,
+        "Name of the pod's StatefulSet. If it is empty, it is the host name without its "
+        "ordinal."),
     LOOM_OPTION(STR, "api_server", struct kubernetes, options.server, "", 0, 500,
                 "HTTPS URL of the API server. If it is empty, KUBERNETES_SERVICE_HOST and "
                 "KUBERNETES_SERVICE_PORT are used."),

@@ -43,9 +43,10 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION(STR, "nodes", struct fixed, nodes, "", 0, 0,
-                "Comma-separated list of all nodes, each as name=host:port, host:port, host or "
-                "[v6]:port. If it is empty, this node runs alone."),
+    LOOM_OPTION_FLAGS(
+        LOOM_OPTION_UNPROTECTED, STR, "nodes", struct fixed, nodes, "", 0, 0,
+        "Comma-separated list of all nodes, each as name=host:port, host:port, host or "
+        "[v6]:port. If it is empty, this node runs alone."),
     LOOM_OPTION_END};
 
 static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,

@@ -215,7 +215,8 @@ static const struct loom_option options[] = {
     LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE | LOOM_OPTION_SECRET, STR, "headers", struct otlp, headers,
                       "", 0, 0,
                       "Additional HTTP headers, as a comma-separated list of name=value."),
-    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, STR, "attributes", struct otlp, attributes, "", 0, 0,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE | LOOM_OPTION_UNPROTECTED, STR, "attributes", struct otlp,
+                      attributes, "", 0, 0,
                       "Resource attributes, as a comma-separated list of key=value. By default, "
                       "service.name is loomcache and service.instance.id is node.id."),
     LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, STR, "ca_file", struct otlp, ca_file, "", 0, 0,

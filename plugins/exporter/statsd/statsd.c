@@ -303,7 +303,8 @@ static const struct loom_option options[] = {
                 "UDP port of the StatsD server. 0 disables sending."),
     LOOM_OPTION(MS, "interval", struct statsd, interval_ms, "10s", 100, 3600000,
                 "Time between two transmissions of the metrics."),
-    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, STR, "prefix", struct statsd, prefix, "loomcache.", 0, 0,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE | LOOM_OPTION_UNPROTECTED, STR, "prefix", struct statsd,
+                      prefix, "loomcache.", 0, 0,
                       "Prefix of every metric name. It replaces loomcache_."),
     LOOM_OPTION_CHOICE(LOOM_OPTION_LIVE, "tags", struct statsd, tags, "none", tags_choices,
                        "How labels are sent: as DogStatsD tags (dogstatsd), or with their values "

@@ -99,7 +99,8 @@ static uint32_t bits_of_definition(const struct command *def)
 
     if (def->flags & COMMAND_READ) bits |= BIT(READ);
     if (def->flags & COMMAND_WRITE) bits |= BIT(WRITE);
-    if (def->flags & COMMAND_ADMIN) bits |= BIT(ADMIN) | BIT(DANGEROUS);
+    if (def->flags & (COMMAND_ADMIN | COMMAND_INTERNAL)) bits |= BIT(ADMIN) | BIT(DANGEROUS);
+    if (def->flags & COMMAND_INTERNAL) bits = (bits & ~(uint32_t)BIT(FAST)) | BIT(SLOW);
     if (def->flags & COMMAND_BLOCKS) bits |= BIT(BLOCKING);
     if (def->api_def != NULL && (def->flags & COMMAND_SCRIPT)) bits |= BIT(SCRIPTING);
     if (def->children != NULL) bits = BIT(SLOW); /* Each subcommand has its own categories. */
@@ -119,10 +120,34 @@ uint64_t category_bits(const struct command *def)
     const char *declared = declared_category(def);
 
     bits = bits_of_definition(def);
+    /* A rule that gives access to the data must not make its user an operator. */
+    if (bits & BIT(ADMIN)) bits = (bits | BIT(DANGEROUS)) & ~(uint64_t)CATEGORIES_OF_DATA;
     if (declared != NULL && def->children == NULL)
         bits |= 1ull << category_find(slice_of_text(declared));
     if (is_cacheable) STORE_RELAXED(cache[i], bits);
     return bits;
+}
+
+static uint64_t bits_of_equivalents(const struct command *def)
+{
+    const char *listed = def->acl.redis_commands;
+    uint64_t bits = 0;
+
+    for (struct loom_slice rest = slice_of_text(listed != NULL ? listed : ""); rest.len > 0;) {
+        struct loom_slice child = slice_cut(&rest, ' ');
+        const struct command *other = command_find(slice_cut(&child, '|'));
+
+        if (other != NULL && other->children != NULL && child.len > 0)
+            other = command_child(other, child);
+        if (other != NULL) bits |= category_bits(other);
+    }
+    return bits;
+}
+
+uint64_t category_denying_bits(const struct command *def)
+{
+    return category_bits(def) | bits_of_definition(def) | bits_of_equivalents(def) |
+           bits_of_equivalents(command_at(command_index(def)));
 }
 
 /* ---- keys ------------------------------------------------------------------------------------ */

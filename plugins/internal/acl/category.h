@@ -26,6 +26,11 @@ const char *category_name(enum category category);
 enum category category_find(struct loom_slice name);
 /* category_bits() returns the command's categories as a mask, with one bit for each number. */
 uint64_t category_bits(const struct command *def);
+/* category_denying_bits() returns the categories whose denial also denies the command. These are
+ * its own, those that it has lost by being in @admin, and those of its equivalents in Redis. */
+uint64_t category_denying_bits(const struct command *def);
+/* No command in @admin is in one of these categories. */
+#define CATEGORIES_OF_DATA (LOOM_CATEGORY_KEYSPACE | LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE)
 
 /* The permissions that a command needs on a key. The value 0 means that the command reveals only
  * the existence or size of the key, so either permission is sufficient. */

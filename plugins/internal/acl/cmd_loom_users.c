@@ -117,22 +117,22 @@ static int refuse_client_call(struct call *call, struct normalized *n)
     return 0;
 }
 
-#define SUBCOMMAND(name_, run_, arity_, access_, syntax_, summary_)                                \
+#define SUBCOMMAND(name_, run_, arity_, access_, syntax_, ...)                                     \
     CMD_DEF("loom.users|" name_, run_, arity_,                                                     \
             (access_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT | COMMAND_ADMIN |    \
                 COMMAND_NO_SLOWLOG | COMMAND_NORMALIZED,                                           \
-            "server", "1.0.0", syntax_, summary_, .normalize = refuse_client_call,                 \
-            .excluded_categories =                                                                 \
-                LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE | LOOM_CATEGORY_KEYSPACE)
+            "server", "1.0.0", syntax_, __VA_ARGS__, .normalize = refuse_client_call)
 
 static const struct command users_subcommands[] = {
     SUBCOMMAND("get", run_users_get, 3, COMMAND_READ, "fingerprint",
-               "Returns the replicated ACL users unless they match the given fingerprint."),
+               "Returns the replicated ACL users unless they match the given fingerprint.",
+               .acl.redis_commands = "acl|list"),
     CMD_DEF("loom.users|help", cmd_help, 2, COMMAND_LOADING, "server", "1.0.0", "",
             "Lists the subcommands."),
     SUBCOMMAND(
         "set", run_users_set, 6, COMMAND_WRITE, "fingerprint offset bytes text",
-        "Replaces a byte range of the serialized ACL users if they match the given fingerprint."),
+        "Replaces a byte range of the serialized ACL users if they match the given fingerprint.",
+        .acl.redis_commands = "acl|setuser"),
     CMD_END,
 };
 

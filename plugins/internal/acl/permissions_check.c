@@ -70,13 +70,14 @@ static bool selector_allows_command(struct selector *s, const struct access_quer
     uint8_t result = is_cacheable ? LOAD_RELAXED(s->command_cache[index]) : RESULT_UNKNOWN;
 
     if (result != RESULT_UNKNOWN) return result == RESULT_ALLOWED;
-    uint64_t categories = category_bits(query->def);
+    uint64_t allowing = category_bits(query->def), denying = 0;
 
     for (uint32_t i = 0; i < s->rules.n; i++) {
         const struct permissions_rule *rule = &s->rules.all[i];
 
         if (rule->category != CATEGORIES) {
-            if (categories >> rule->category & 1) allows = rule->allows;
+            if (!rule->allows && denying == 0) denying = category_denying_bits(query->def);
+            if ((rule->allows ? allowing : denying) >> rule->category & 1) allows = rule->allows;
         } else if (rule_names(rule->text, top->name, query, &is_cacheable)) {
             allows = rule->allows;
         } else if (!rule->allows && (rule_names_counterpart(rule->text, query->def) ||
@@ -107,9 +108,6 @@ static bool selector_allows_db(const struct selector *s, const struct access_que
 static bool selector_allows_dbs(const struct selector *s, const struct access_query *query,
                                 struct refusal *ret)
 {
-    const uint32_t data_categories =
-        LOOM_CATEGORY_KEYSPACE | LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE;
-
     if (s->dbs == PERMISSIONS_ALL_DBS) return true;
     switch (query->def->shape) {
     case SHAPE_CHOOSES_DB: return selector_allows_db(s, query, 1, ret);
@@ -127,7 +125,7 @@ static bool selector_allows_dbs(const struct selector *s, const struct access_qu
                 return false;
         break;
     default:
-        if (query->def->first_key == 0 && !(category_bits(query->def) & data_categories))
+        if (query->def->first_key == 0 && !(category_bits(query->def) & CATEGORIES_OF_DATA))
             return true;
     }
     return (s->dbs >> query->db & 1) || refuse_argument(query, REFUSED_DATABASE, 0, ret);

@@ -11,6 +11,7 @@
 #include "plugins/internal/admin/reload.h"
 #include "plugins/internal/admin/socket.h"
 #include "plugins/internal/cluster/settings/api.h"
+#include "plugins/internal/common/protection.h"
 
 extern const struct command connection_commands[], server_commands[];
 extern const struct command client_subcommands[], config_subcommands[], debug_subcommands[],

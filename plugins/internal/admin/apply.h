@@ -4,13 +4,14 @@
  * therefore queues a job for its control thread, and keeps the result for later surveys.
  *
  *   question   APPLY_FORMAT | u8 enum apply_action | u64 id | u8 is_socket_only |
- *              sender, address, user and name, each with a NUL | value
+ *              u8 enum client_route | sender, address, user and name, each with a NUL | value
  *   answer     APPLY_FORMAT | u8 enum apply_result | messages, each with a NUL */
 #ifndef PLUGINS_INTERNAL_ADMIN_APPLY_H
 #define PLUGINS_INTERNAL_ADMIN_APPLY_H
 
 #include "core/base/text.h"
 #include "core/server/server.h"
+#include "plugins/internal/common/protection.h"
 
 #define APPLY_FORMAT "\3" /* It differs from the formats of the plugin's other surveys. */
 #define APPLY_JOBS_MAX 16u
@@ -37,6 +38,7 @@ struct apply_question {
     enum apply_action action;
     uint64_t id;
     bool is_socket_only; /* The sender's server.admin_socket_only. */
+    enum client_route route;
     /* The node that has received the command, and the client that has sent it. */
     struct loom_slice sender, address, user;
     struct loom_slice name, value; /* With APPLY_LIMITS, an empty name stands for the file. */

@@ -98,7 +98,10 @@ static void run_job(struct server *server, const struct apply_question *q,
     } else if (q->action == APPLY_RELOAD) {
         reload_run(server, cause, &client, &(struct reload_listener){on_reload_message, ret});
     } else {
-        run_set_job(server, cause, &client, &(struct config_pair){q->name, q->value}, ret);
+        run_set_job(server, cause, &client,
+                    &(struct config_pair){q->name, q->value,
+                                          protection_is_lifted(server->config, q->route)},
+                    ret);
     }
     if (control_swaps(server) != n_earlier_swaps) ret->discovery_swap = control_swaps(server);
 }

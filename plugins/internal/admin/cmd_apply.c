@@ -1,7 +1,8 @@
 /* This file implements LOOM.APPLY, for `loomctl reload` and `loomctl config set` (see apply.h).
  *
  * As with CONFIG SET of a cluster-wide setting, only this node checks the client's permissions.
- * Each member applies its own server.admin_socket_only, and writes its own audit log. */
+ * Each member applies its own server.admin_socket_only and server.enable_protected_configs, and
+ * writes its own audit log. */
 #include "core/base/pack.h"
 #include "core/base/random.h"
 #include "core/command/broadcast.h"
@@ -29,7 +30,8 @@ bool apply_question_parse(struct loom_slice bytes, struct apply_question *ret)
     ret->action = unpack_u8(&u);
     ret->id = unpack_u64(&u);
     ret->is_socket_only = unpack_u8(&u);
-    if (u.bad || ret->action >= APPLY_ACTIONS) return false;
+    ret->route = unpack_u8(&u);
+    if (u.bad || ret->action >= APPLY_ACTIONS || ret->route > ROUTE_ADMIN_SOCKET) return false;
     ret->value = unpack_rest(&u);
     for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
         if (ret->value.len == 0 || memchr(ret->value.data, '\0', ret->value.len) == NULL)
@@ -95,9 +97,10 @@ static void ask_members(struct call *call, enum apply_action action, uint64_t id
     struct config *config = server_of(call)->config;
     struct conn *conn = conn_of(call->session);
     struct text question = {0};
-    char head[10], from[64];
+    char head[11], from[64];
 
     le_put(le_put(le_put(head, action, 1), id, 8), admin_socket_is_exclusive(config), 1);
+    head[10] = (char)protection_route_of(call);
     conn_peer(conn, from, sizeof from);
     text_add(&question, APPLY_FORMAT);
     text_add_bytes(&question, head, sizeof head);
@@ -135,7 +138,7 @@ static void run_apply_result(struct call *call)
     else ask_members(call, APPLY_RESULT, id, NULL, false);
 }
 
-/* A rule that denies CONFIG SET must also deny this way to the same change. */
+/* The permission to reload the members, which +loom.apply gives, must not allow any change. */
 static bool may_config_set(struct call *call)
 {
     const struct loom_slice argv[] = {{"config", 6}, {"set", 3}, call->argv[2], call->argv[3]};
@@ -156,7 +159,7 @@ static bool may_config_set(struct call *call)
 static void run_apply_set(struct call *call)
 {
     struct config *config = server_of(call)->config;
-    struct config_pair pair = {call->argv[2], call->argv[3]};
+    struct config_pair pair = {call->argv[2], call->argv[3], false};
     struct own_setting own[2];
 
     if (!may_config_set(call)) return;
@@ -191,7 +194,7 @@ static void run_apply_limits(struct call *call)
         ask_members(call, APPLY_LIMITS, 0, NULL, is_local);
         return;
     }
-    struct config_pair pair = {call->argv[3], call->argv[4]};
+    struct config_pair pair = {call->argv[3], call->argv[4], false};
 
     config_pair_translate(call, &pair, own);
     config_lock(config);
@@ -200,7 +203,7 @@ static void run_apply_limits(struct call *call)
 
     config_unlock(config);
     /* The value of any other setting may be a secret, and stays on this node. */
-    if (!is_limit) pair = (struct config_pair){slice_of_text("-"), slice_of("", 0)};
+    if (!is_limit) pair = (struct config_pair){slice_of_text("-"), slice_of("", 0), false};
     ask_members(call, APPLY_LIMITS, 0, &pair, is_local || !is_limit);
 }
 
@@ -214,12 +217,16 @@ const struct command apply_subcommands[] = {
     CMD_DEF("loom.apply|help", cmd_help, 2, COMMAND_LOADING, "server", "1.0.0", "",
             "Lists the subcommands."),
     SUBCOMMAND("limits", run_apply_limits, -3, "<ALL | LOCAL> [parameter value]",
-               "Returns the limits that a value, or else a reload, would lower on each member."),
+               "Returns the limits that a value, or else a reload, would lower on each member.",
+               .acl.redis_commands = "config|get"),
     SUBCOMMAND("reload", run_apply_reload, 2, "",
-               "Makes every member reload its configuration, and returns the ID of the change."),
-    SUBCOMMAND("result", run_apply_result, 3, "id", "Returns each member's result of a change."),
+               "Makes every member reload its configuration, and returns the ID of the change.",
+               .acl.redis_commands = "config|set acl|load"),
+    SUBCOMMAND("result", run_apply_result, 3, "id", "Returns each member's result of a change.",
+               .acl.redis_commands = "config|get"),
     SUBCOMMAND("set", run_apply_set, 4, "parameter value",
-               "Makes every member change a local setting, and returns the ID of the change."),
+               "Makes every member change a local setting, and returns the ID of the change.",
+               .acl.redis_commands = "config|set"),
     CMD_END,
 };
 

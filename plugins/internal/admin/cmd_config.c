@@ -132,8 +132,11 @@ static void set_pairs_from(struct call *call, uint32_t first, unsigned flags)
         call_failed(call, LOOM_E_NOMEM);
         return;
     }
+    bool is_privileged = admin_is_privileged(call);
+
     for (size_t i = 0; i < n; i++)
-        pairs[i] = (struct config_pair){call->argv[first + 2 * i], call->argv[first + 1 + 2 * i]};
+        pairs[i] = (struct config_pair){call->argv[first + 2 * i], call->argv[first + 1 + 2 * i],
+                                        is_privileged};
     for (size_t i = 0; i < n; i++) config_pair_translate(call, &pairs[i], own);
     bool sets_discovery = control_sets_discovery(pairs, n);
     uint64_t n_swaps = control_swaps(server_of(call));
@@ -154,7 +157,7 @@ static void run_set(struct call *call) { set_pairs_from(call, 2, 0); }
 
 struct reset_keys {
     bool is_named[CONFIG_KEYS_MAX];
-    bool is_all;
+    bool is_all, is_privileged;
 };
 
 /* reset_local() runs on the control thread, because it may restart an exporter or discovery. */
@@ -171,7 +174,8 @@ static int reset_local(struct config *config, void *arg, struct error *error)
             keys->is_all && !key->def.secret && (key->def.apply != NULL || key->plugin != NULL);
         keys->is_named[i] &= key->origin == CONFIG_FROM_CLIENT && key->def.section != NULL;
         if (keys->is_named[i])
-            pairs[n++] = (struct config_pair){slice_of_text(key->name), slice_of_text(key->loaded)};
+            pairs[n++] = (struct config_pair){slice_of_text(key->name), slice_of_text(key->loaded),
+                                              keys->is_privileged};
     }
     int rc = n > 0 ? config_set(config, pairs, n, &at, error) : 0;
 
@@ -190,16 +194,18 @@ static size_t sort_names(const struct call *call, uint32_t first, struct reset_k
     size_t n = 0;
 
     for (uint32_t i = first; i < call->argc; i++) {
-        struct config_pair pair = {call->argv[i], slice_of("", 0)};
+        struct config_pair pair = {call->argv[i], slice_of("", 0), false};
         struct own_setting own[2];
 
         config_pair_translate(call, &pair, own);
         const struct config_key *key = apply_find_setting(config, pair.name);
 
-        if (key == NULL) others[n++] = (struct config_pair){call->argv[i], slice_of("", 0)};
+        if (key == NULL) others[n++] = (struct config_pair){call->argv[i], slice_of("", 0), false};
         else if (!config_needs_agreement(config, key))
             local->is_named[key - config_key_at(config, 0)] = true;
-        else others[n++] = (struct config_pair){slice_of_text(key->name), slice_of_text(key->name)};
+        else
+            others[n++] =
+                (struct config_pair){slice_of_text(key->name), slice_of_text(key->name), false};
     }
     return n;
 }
@@ -209,7 +215,7 @@ static void reset_names_from(struct call *call, uint32_t first, unsigned flags)
     struct server *server = server_of(call);
     size_t n = call->argc - first;
     struct config_pair *others = mem_alloc(MEM_CONFIG, (n + 1) * sizeof *others);
-    struct reset_keys local = {.is_all = n == 0};
+    struct reset_keys local = {.is_all = n == 0, .is_privileged = admin_is_privileged(call)};
     uint64_t n_swaps = control_swaps(server);
     struct error error;
 

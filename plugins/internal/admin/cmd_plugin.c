@@ -294,9 +294,10 @@ static int swap_plugin(struct call *call, enum plugin_kind kind, const char *nam
     for (uint32_t i = 0; rc == 0 && i < n_words; i += 2, n++) {
         snprintf(keys[n], sizeof keys[n], "%s.%.*s", plugin->section,
                  CMD_SHOWN(options[i], OPTION_KEY_MAX));
-        pairs[n] = (struct config_pair){slice_of_text(keys[n]), options[i + 1]};
+        pairs[n] =
+            (struct config_pair){slice_of_text(keys[n]), options[i + 1], admin_is_privileged(call)};
     }
-    pairs[n++] = (struct config_pair){slice_of_text(choosers[kind]), slice_of_text(name)};
+    pairs[n++] = (struct config_pair){slice_of_text(choosers[kind]), slice_of_text(name), false};
     if (rc == 0 && kind == PLUGIN_EVICTION) rc = config_set(config, pairs, n, &at, error);
     else if (rc == 0)
         rc =
@@ -342,15 +343,18 @@ const struct command plugin_subcommands[] = {
     SUBCOMMAND("help", cmd_help, 2, 0, "", "Lists the subcommands."),
     SUBCOMMAND("info", run_plugin_info, 3, 0, "name",
                "Returns a plugin's options, memory use and counters. The name is sieve or "
-               "eviction.sieve, for example."),
-    SUBCOMMAND("list", run_list, 2, 0, "", "Lists the loaded plugins."),
+               "eviction.sieve, for example.",
+               .acl.redis_commands = "module|list config|get"),
+    SUBCOMMAND("list", run_list, 2, 0, "", "Lists the loaded plugins.",
+               .acl.redis_commands = "module|list"),
     SUBCOMMAND("load", run_plugin_load, 3, 0, "file",
                "Loads a shared object from plugins.path, so that its plugins can be selected.",
                .acl.redis_commands = "module|load module|loadex"),
     SUBCOMMAND("swap", run_plugin_swap, -4, COMMAND_NO_SLOWLOG,
                "kind name [option value [option value ...]]",
                "Replaces the eviction policy of every node, or this node's discovery plugin, or "
-               "starts one exporter beside the others."),
+               "starts one exporter beside the others.",
+               .acl.redis_commands = "config|set"),
     CMD_END,
 };
 

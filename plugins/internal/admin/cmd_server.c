@@ -132,7 +132,8 @@ const struct command server_commands[] = {
                   "A container for commands that read and change settings."),
     DEFINE("loom.config", origins_run, -1, ADMIN | LOADING | COMMAND_NO_MULTI, "1.0.0", "[LOCAL]",
            "Returns the settings of every node, or of this node, with their scope, their origin "
-           "and any pending change."),
+           "and any pending change.",
+           .acl.redis_commands = "config|get"),
     CMD_CONTAINER("loom.apply", apply_subcommands, "server", "1.0.0",
                   "A container for commands that change the configuration of every member."),
     CMD_CONTAINER("debug", debug_subcommands, "server", "1.0.0",

@@ -279,7 +279,8 @@ static bool config_describe_def(FILE *out, enum describe_format format,
                                            .form = def->accepts,
                                            .redis = true_alias ? def->redis : NULL,
                                            .live = def->apply != NULL,
-                                           .scope = def->scope};
+                                           .scope = def->scope,
+                                           .is_protected = config_is_protected(NULL, &def->option)};
 
     return def->is_hidden || describe_option(out, format, &option);
 }

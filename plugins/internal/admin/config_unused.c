@@ -8,6 +8,7 @@
 
 #include "core/base/log.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/common/option_default.h"
 
 #define WITHOUT_EFFECT "setting without effect: "
 

@@ -24,7 +24,8 @@ bool describe_option(FILE *out, enum describe_format format, const struct descri
         fprintf(out, "[%s] %s =%s%s\n    %s\n    Accepts %s.\n    %s", option->section, o->key,
                 *o->default_value ? " " : "", o->default_value, o->help, form, env);
         if (option->redis != NULL) fprintf(out, ", CONFIG %s", option->redis);
-        fprintf(out, ", %s%s%s\n", option->live ? "at run time" : "at start",
+        fprintf(out, ", %s%s%s%s\n", option->live ? "at run time" : "at start",
+                option->live && option->is_protected ? ", protected" : "",
                 o->flags & LOOM_OPTION_REQUIRED ? ", required" : "",
                 option->scope == CONFIG_CLUSTER_WIDE ? ", cluster-wide" : "");
         return true;
@@ -37,6 +38,7 @@ bool describe_option(FILE *out, enum describe_format format, const struct descri
 
     if (option->redis != NULL) json_put(&line, "redis", json_of_string(option->redis));
     if (o->flags & LOOM_OPTION_REQUIRED) json_put(&line, "required", json_true());
+    if (option->is_protected) json_put(&line, "protected", json_true());
     json_put(&line, "scope", json_of_string(describe_scope(option->scope)));
     json_put(&line, "live", json_boolean(option->live));
     return json_print(line, out);
@@ -109,7 +111,8 @@ int describe_plugin(FILE *out, enum describe_format format, const struct plugin 
     for (size_t i = 0; i < n; i++) {
         struct describe_option option = {.section = plugin->section,
                                          .option = &table[i],
-                                         .scope = config_scope_of(plugin, &table[i])};
+                                         .scope = config_scope_of(plugin, &table[i]),
+                                         .is_protected = config_is_protected(plugin, &table[i])};
 
         option.live = (table[i].flags & LOOM_OPTION_LIVE) || option.scope == CONFIG_CLUSTER_WIDE ||
                       plugin_is_node_wide(plugin);

@@ -25,6 +25,7 @@ struct describe_option {
     const char *redis; /* The name of the setting in Redis, or NULL. */
     bool live;         /* True if the setting can be changed at run time. */
     enum config_scope scope;
+    bool is_protected; /* The result of config_is_protected(). */
 };
 /* describe_scope() returns the word for a scope in JSON and in the reply of LOOM.CONFIG. */
 const char *describe_scope(enum config_scope scope);

@@ -99,16 +99,37 @@ static void print_escaped(FILE *to, const char *text)
     }
 }
 
+/* The name config|get is printed as CONFIG GET, and spaces between names become commas. */
+static void print_names(FILE *to, const char *names)
+{
+    for (const char *c = names; *c != '\0'; c++) {
+        if (*c == ' ') fputc(',', to);
+        fputc(*c == '|' ? ' ' : toupper((unsigned char)*c), to);
+    }
+}
+
+static void print_equivalents(FILE *to, const struct command *command)
+{
+    const char *names = command->acl.redis_commands;
+
+    if (names == NULL) names = command_at(command_index(command))->acl.redis_commands;
+    if (names == NULL) return;
+    fputs(" Redis equivalents: ", to);
+    if (*names == '\0') fputs("none", to);
+    print_names(to, names);
+    fputc('.', to);
+}
+
 static void print_command(FILE *to, const struct command *command)
 {
     fputs("| **", to);
-    for (const char *c = command->name; *c != '\0'; c++) /* config|get is printed as CONFIG GET. */
-        fputc(*c == '|' ? ' ' : toupper((unsigned char)*c), to);
+    print_names(to, command->name);
     fputs("**", to);
     if (command->syntax[0] != '\0') fputc(' ', to);
     print_escaped(to, command->syntax);
     fputs(" | ", to);
     print_escaped(to, command->summary);
+    print_equivalents(to, command);
     fprintf(to, " | %s |\n", command->since);
 }
 

@@ -2,19 +2,15 @@
 #include "plugins/internal/admin/launcher.h"
 
 #include <errno.h>
-#include <netinet/in.h>
 #include <unistd.h>
 
 #include "core/base/log.h"
-#include "core/base/socket_peer.h"
 #include "plugins/internal/admin/admin.h"
-
-enum debug_access { DEBUG_FOR_NONE, DEBUG_FOR_ALL, DEBUG_FOR_LOCAL };
 
 struct launcher_config {
     const char *save, *pid_file;
     bool appendonly, daemonize;
-    uint32_t debug; /* An enum debug_access. */
+    uint32_t debug, module; /* Each is an enum protection. */
 };
 
 /* ---- settings -------------------------------------------------------------------------------- */
@@ -36,15 +32,17 @@ static int check_launcher_config(const struct config *config, struct error *erro
 /* The WAL is at least as durable as any value of save and appendonly, so they are only stored. */
 static const struct config_def launcher_settings[] = {
     CONFIG_DEF("launcher", "save", STR, save, "", 0, 1024, "Redis' save.", .verify = verify_save,
-               .apply = config_read_on_use, .redis = "save"),
+               .apply = config_read_on_use, .redis = "save",
+               .option.flags = LOOM_OPTION_UNPROTECTED),
     CONFIG_DEF("launcher", "appendonly", BOOL, appendonly, "false", 0, 0, "Redis' appendonly.",
                .apply = config_read_on_use, .redis = "appendonly"),
     CONFIG_DEF("launcher", "pid_file", STR, pid_file, "", 0, 2048, "Redis' pidfile.",
                .redis = "pidfile"),
     CONFIG_DEF("launcher", "daemonize", BOOL, daemonize, "false", 0, 0, "Redis' daemonize."),
     CONFIG_DEF("launcher", "debug", CHOICE, debug, "no", 0, 0, "Redis' enable-debug-command.",
-               .option.choices = (const char *const[]){"no", "yes", "local", NULL},
-               .redis = "enable-debug-command"),
+               .option.choices = protection_choices, .redis = "enable-debug-command"),
+    CONFIG_DEF("launcher", "module", CHOICE, module, "no", 0, 0, "Redis' enable-module-command.",
+               .option.choices = protection_choices, .redis = "enable-module-command"),
     {0},
 };
 #undef CONFIG_VALUES
@@ -60,7 +58,8 @@ bool launcher_is_used(const struct config *config)
 
 static const struct launcher_config *launcher_config_of(const struct config *config)
 {
-    static const struct launcher_config unused = {.pid_file = "", .debug = DEBUG_FOR_ALL};
+    static const struct launcher_config unused = {
+        .pid_file = "", .debug = ENABLED_FOR_ALL, .module = ENABLED_FOR_ALL};
 
     return launcher_is_used(config) ? config_values(config, &launcher_table) : &unused;
 }
@@ -93,32 +92,20 @@ int launcher_add_settings(struct config *config, char *const *environment, struc
     return config_add_table(config, &launcher_table, error);
 }
 
-/* ---- DEBUG ----------------------------------------------------------------------------------- */
-
-static bool is_on_this_machine(const struct conn *conn)
-{
-    struct sockaddr_storage peer;
-
-    if (!socket_peer_address(conn->fd, &peer)) return false;
-    const struct in6_addr *six = &((const struct sockaddr_in6 *)&peer)->sin6_addr;
-
-    if (peer.ss_family == AF_INET)
-        return ntohl(((const struct sockaddr_in *)&peer)->sin_addr.s_addr) >> 24 == 127;
-    return peer.ss_family == AF_UNIX || IN6_IS_ADDR_LOOPBACK(six) ||
-           (IN6_IS_ADDR_V4MAPPED(six) && six->s6_addr[12] == 127);
-}
+/* ---- DEBUG and PLUGIN LOAD ------------------------------------------------------------------- */
 
 bool launcher_permits(struct call *call)
 {
-    if (!slice_begins(slice_of_text(call->command->name), "debug|")) return true;
-    uint32_t access = launcher_config_of(server_of(call)->config)->debug;
+    const struct launcher_config *own = launcher_config_of(server_of(call)->config);
+    bool is_debug = slice_begins(slice_of_text(call->command->name), "debug|");
 
-    if (access == DEBUG_FOR_ALL ||
-        (access == DEBUG_FOR_LOCAL && is_on_this_machine(conn_of(call->session))))
+    if (!is_debug && strcmp(call->command->name, "plugin|load") != 0) return true;
+    if (protection_enables(is_debug ? own->debug : own->module, protection_route_of(call)))
         return true;
-    reply_error(call->reply, "ERR DEBUG command not allowed. Restart the server with "
-                             "enable-debug-command yes, or with local for local clients");
-    return false;
+    return call_error(call,
+                      "%s command not allowed. Restart the server with enable-%s-command yes, or "
+                      "with local for local clients",
+                      is_debug ? "DEBUG" : "PLUGIN LOAD", is_debug ? "debug" : "module");
 }
 
 /* ---- the process ----------------------------------------------------------------------------- */

@@ -12,7 +12,8 @@
 int launcher_add_settings(struct config *config, char *const *environment, struct error *error);
 /* launcher_is_used() returns true if the launcher has started the node. [any-thread] */
 bool launcher_is_used(const struct config *config);
-/* launcher_permits() enforces enable-debug-command. It replies if it returns false. [any-thread] */
+/* launcher_permits() enforces enable-debug-command and enable-module-command. It replies if it
+ * returns false. [any-thread] */
 bool launcher_permits(struct call *call);
 
 /* As in Redis, a pid file that cannot be written causes only a warning. */

@@ -22,6 +22,7 @@ struct socket_config {
     const char *path; /* It is "" for no socket. */
     uint32_t access;  /* An enum socket_access. */
     bool is_exclusive;
+    uint32_t protected_configs; /* An enum protection, which protection_is_lifted() reads. */
 };
 
 static const struct socket_config *socket_config_of(const struct config *config)
@@ -102,6 +103,11 @@ bool admin_socket_is_exclusive(const struct config *config)
     return socket_config_of(config)->is_exclusive;
 }
 
+bool admin_is_privileged(const struct call *call)
+{
+    return protection_is_lifted(server_of(call)->config, protection_route_of(call));
+}
+
 static bool check_connection(struct call *call, bool again)
 {
     struct server *server = server_of(call);
@@ -152,7 +158,13 @@ static const struct config_def socket_settings[] = {
         "(0666).",
         .option.choices = access_choices),
     CONFIG_DEF("server", "admin_socket_only", BOOL, is_exclusive, "false", 0, 0,
-               "Whether administrative commands (@admin) are accepted only on admin_socket.",
+               "Whether the commands with the flag admin are accepted only on admin_socket.",
+               .scope = CONFIG_LOCAL_ALIKE),
+    CONFIG_DEF("server", "enable_protected_configs", CHOICE, protected_configs, "no", 0, 0,
+               "The clients that may change protected settings, such as paths, URLs and "
+               "credentials: only those of admin_socket (no), also those on the loopback interface "
+               "(local), or all (yes).",
+               .option.choices = protection_choices, .redis = "enable-protected-configs",
                .scope = CONFIG_LOCAL_ALIKE),
     {0},
 };

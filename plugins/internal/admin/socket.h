@@ -20,5 +20,7 @@ int admin_socket_open(struct server *server, struct error *error);
 void admin_socket_close(struct server *server);
 /* admin_socket_is_exclusive() returns the value of server.admin_socket_only. [any-thread] */
 bool admin_socket_is_exclusive(const struct config *config);
+/* admin_is_privileged() returns true if the client may change protected settings. */
+bool admin_is_privileged(const struct call *call);
 
 #endif

@@ -131,16 +131,20 @@ static const struct command advisor_subcommands[] = {
     SUBCOMMAND("help", cmd_help, 2, "", "Lists the subcommands."),
     SUBCOMMAND("report", run_advisor_report, -2, "[LOCAL]",
                "Returns the estimated miss ratios of other policies and memory limits, and one "
-               "recommendation, as JSON. It covers the whole cluster unless LOCAL is given."),
+               "recommendation, as JSON. It covers the whole cluster unless LOCAL is given.",
+               .acl.redis_commands = ""),
     SUBCOMMAND("show", run_advisor_show, -2, "[LOCAL]",
-               "Returns the same report as a table with a bar chart."),
+               "Returns the same report as a table with a bar chart.", .acl.redis_commands = ""),
     SUBCOMMAND("traceread", run_trace_read, 2, "",
                "Returns the events that this connection's trace has recorded since the last call, "
-               "as one binary block."),
+               "as one binary block.",
+               .acl.redis_commands = "monitor"),
     SUBCOMMAND("tracestart", run_trace_start, -2, "[n]",
                "Starts to record the hashes of one in n keys of the Raft groups that this node "
-               "leads. The trace ends when the connection closes."),
-    SUBCOMMAND("tracestop", run_trace_stop, 2, "", "Ends this connection's trace."),
+               "leads. The trace ends when the connection closes.",
+               .acl.redis_commands = "monitor"),
+    SUBCOMMAND("tracestop", run_trace_stop, 2, "", "Ends this connection's trace.",
+               .acl.redis_commands = "monitor"),
     CMD_END,
 };
 

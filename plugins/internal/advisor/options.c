@@ -148,7 +148,8 @@ static const struct config_def defs[] = {
     CONFIG_DEF("advisor", "policies", STR, policies, "", 0, 1024,
         "Up to five eviction plugins that are simulated in addition to the bundled ones, "
         "separated by commas. They run inside the node.",
-        .apply = advisor_check_listed),
+        .apply = advisor_check_listed,
+        .option.flags = LOOM_OPTION_UNPROTECTED),
     CONFIG_DEF("advisor", "cpu_percent", U32, cpu_percent, "1", 1, 100,
         "The CPU time that the simulations may use, as a percentage of one core. If that is too "
         "little, they sample fewer keys and then pause.",

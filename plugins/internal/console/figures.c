@@ -191,7 +191,7 @@ const struct command figures_commands[] = {
     CMD_DEF("loom.figures", run_figures, -2, COMMAND_LOADING | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
             "server", "1.0.0", "milliseconds [node]",
             "Returns the recent figures of every node, in the internal format of the web console.",
-            .acl.categories = LOOM_CATEGORY_DANGEROUS),
+            .acl.categories = LOOM_CATEGORY_ADMIN, .acl.redis_commands = "info"),
     CMD_END,
 };
 

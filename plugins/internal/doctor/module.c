@@ -101,7 +101,7 @@ static const struct command doctor_commands[] = {
     CMD_DEF("loom.doctor", run_doctor, -1, COMMAND_LOADING | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
             "server", "1.0.0", "[LOCAL]",
             "Returns the findings of the health checks of all members, the worst first.",
-            .acl.categories = LOOM_CATEGORY_DANGEROUS),
+            .acl.categories = LOOM_CATEGORY_ADMIN, .acl.redis_commands = "info"),
     CMD_END,
 };
 

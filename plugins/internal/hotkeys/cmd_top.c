@@ -269,6 +269,6 @@ const struct command command_defs_top[] = {
     CMD_DEF("loom.top", run_top, -1, COMMAND_NO_MULTI | COMMAND_NO_SCRIPT, "server", "1.0.0",
             "[LOCAL] [COUNT count]",
             "Returns the hot keys, the big keys and the figures of key prefixes, as JSON.",
-            .acl.categories = LOOM_CATEGORY_DANGEROUS),
+            .acl.categories = LOOM_CATEGORY_ADMIN, .acl.redis_commands = "hotkeys|get scan"),
     CMD_END,
 };

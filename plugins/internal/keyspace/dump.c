@@ -335,9 +335,8 @@ const struct command keyspace_dump_commands[] = {
         COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | COMMAND_NORMALIZED | COMMAND_NO_SCRIPT,
         "generic", "1.0.0", "key ttl serialized-value [REPLACE | APPEND] [ABSTTL] [OFFSET offset]",
         "Creates or continues a key from the records of a backup, for loomctl restore.",
-        CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_WRITE),
-        .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS,
-        .normalize = normalize_restore, .options = restore_options,
+        CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_WRITE), .acl.categories = LOOM_CATEGORY_ADMIN,
+        .acl.redis_commands = "restore", .normalize = normalize_restore, .options = restore_options,
         .properties = PROPERTY_RESTORES | PROPERTY_RESTORES_BACKUP),
     {.name = NULL},
 };

@@ -75,10 +75,9 @@ void restoring_tick(struct restoring *r, struct store *store, uint64_t every_ms)
 const struct command keyspace_restoring_commands[] = {
     CMD_DEF(
         "loom.restoring", run_restoring, 2,
-        COMMAND_WRITE | COMMAND_ALL_KEYS | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT, "server", "1.0.0",
-        "BEGIN | END | OFF",
+        COMMAND_WRITE | COMMAND_ADMIN | COMMAND_ALL_KEYS | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
+        "server", "1.0.0", "BEGIN | END | OFF",
         "Suspends eviction for 30 seconds, resumes it, or ends the protection of restored keys.",
-        .shape = SHAPE_ALL_DBS, .acl.categories = LOOM_CATEGORY_DANGEROUS,
-        CMD_SPLIT(ALL_GROUPS, OK)),
+        .shape = SHAPE_ALL_DBS, .acl.redis_commands = "config|set", CMD_SPLIT(ALL_GROUPS, OK)),
     {.name = NULL},
 };

@@ -436,6 +436,7 @@ const struct command keyspace_scan_commands[] = {
             COMMAND_READ | COMMAND_FAST | COMMAND_OWN_LOCKS | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
             "server", "1.0.0", "",
             "Returns the number of evicted keys like INFO, but for all Raft groups of a cluster.",
-            CMD_SPLIT(GROUPS, NUMBERS)),
+            .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_SLOW,
+            .acl.redis_commands = "info", CMD_SPLIT(GROUPS, NUMBERS)),
     {.name = NULL},
 };

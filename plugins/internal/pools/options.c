@@ -58,6 +58,7 @@ static int check_sections(const struct config *config, struct error *error)
         "The eviction policy of this database, named as in eviction.policy. It needs max_memory. " \
         "If empty, the database follows eviction.policy.",                                         \
         .apply = pools_apply, .with_section = true, .can_evict = true,                             \
+        .option.flags = LOOM_OPTION_UNPROTECTED,                                                   \
         .can_apply = pools_can_apply, .scope = CONFIG_CLUSTER_WIDE, .is_hidden = n != 1),          \
     CONFIG_DEF("database." #n, "sharded", BOOL, is_sharded[n], "true", 0, 0,                       \
         "If false, a cluster keeps all keys of this database in one Raft group, so that "          \

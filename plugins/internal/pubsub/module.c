@@ -72,7 +72,8 @@ static const struct config_def pubsub_settings[] = {
         .verify = keyspace_verify, .accepts = "any letters from " KEYSPACE_LETTERS,
         .apply = pubsub_apply_events,
         .redis = "notify-keyspace-events", .get = keyspace_get, .set = keyspace_set,
-        .scope = CONFIG_CLUSTER_WIDE),
+        .scope = CONFIG_CLUSTER_WIDE,
+        .option.flags = LOOM_OPTION_UNPROTECTED),
     {0},
 };
 /* clang-format on */

@@ -56,9 +56,9 @@ const struct command sources_internal_commands[] = {
     CMD_DEF("loom.source", run_verb, -6, COMMAND_WRITE | INTERNAL, "server", "1.0.0",
             "key verb token number text [argument ...]",
             "Internal command that changes the state of a source.", CMD_KEYS(1, 1, 1),
-            .properties = LOOM_CMD_NO_VALUE_READ),
+            .properties = LOOM_CMD_NO_VALUE_READ, .acl.redis_commands = ""),
     CMD_DEF("loom.source_ro", run_verb, 6, COMMAND_READ | INTERNAL, "server", "1.0.0",
             "key verb token number text", "Internal command that reads the state of a source.",
-            CMD_KEYS(1, 1, 1), .properties = LOOM_CMD_NO_VALUE_READ),
+            CMD_KEYS(1, 1, 1), .properties = LOOM_CMD_NO_VALUE_READ, .acl.redis_commands = ""),
     {.name = NULL},
 };

@@ -147,7 +147,7 @@ static void run_abandon(struct call *call)
 
 /* COMMAND_ADMIN would write the values to the audit log. */
 #define OPERATOR (COMMAND_WRITE | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT)
-#define OPERATOR_ACL .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS
+#define OPERATOR_ACL .acl.categories = LOOM_CATEGORY_ADMIN, .acl.redis_commands = ""
 
 const struct command sources_commands[] = {
     CMD_DEF("loom.requeue", run_requeue, -3, OPERATOR, "server", "1.0.0", "record version [value]",

@@ -6,6 +6,7 @@
 
 #include "core/command/call.h"
 #include "plugins/internal/cluster/settings/api.h"
+#include "plugins/internal/common/option_default.h"
 #include "plugins/internal/sources/command_keys.h"
 #include "plugins/internal/sources/reserve.h"
 

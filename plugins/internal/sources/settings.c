@@ -295,7 +295,8 @@ static const struct config_def section_defs[] = {
     SECTION_DEF("prefix", STR, prefix, "", 0, PATTERN_BYTES_MAX,
         "The beginning of all keys of this source, such as user:, or a pattern such as user:{id}, "
         "in which the id has no colon. Every section needs this key. If it is empty, the source "
-        "is off.", AGREED),
+        "is off.", AGREED,
+        .option.flags = LOOM_OPTION_UNPROTECTED),
     SECTION_DEF("type", CHOICE, type, "string", 0, 0, "The type of these keys.",
         .option.choices = row_types, AGREED),
     SECTION_DEF("database", U32, db, "0", 0, STORE_DBS - 1, "The database of these keys.", AGREED),

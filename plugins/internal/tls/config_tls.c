@@ -141,7 +141,7 @@ static void translate_port(const char *value, bool is_tls_port, struct config_tr
         client_modes[tls ? (plaintext ? TLS_EITHER : TLS_ON) : (plaintext ? TLS_OFF : TLS_CLOSED)];
 
     snprintf(ret->text, sizeof ret->text, "%u", is_tls_port ? 0 : config->server.port);
-    ret->also[0] = (struct config_pair){slice_of_text("tls.clients"), slice_of_text(word)};
+    ret->also[0] = (struct config_pair){slice_of_text("tls.clients"), slice_of_text(word), false};
 }
 
 static int set_plain_port(const char *value, struct config_translation *ret, struct error *error)
@@ -241,17 +241,21 @@ static const struct config_def tls_setting_defs[] = {
     CONFIG_DEF("tls", "protocols", STR, protocols, "", 0, 64,
         "The allowed TLS versions: TLSv1.2 or TLSv1.3. Empty allows both.",
         .verify = verify_protocols, .accepts = "TLSv1.2, TLSv1.3, both, or empty",
-        .redis = "tls-protocols", APPLY_FILES),
+        .redis = "tls-protocols", APPLY_FILES,
+        .option.flags = LOOM_OPTION_UNPROTECTED),
     CONFIG_DEF("tls", "ciphers", STR, ciphers, "", 0, 1024,
         "The allowed TLS 1.2 ciphers, as an OpenSSL cipher list. Empty means " TLS_CIPHERS ".",
-        .redis = "tls-ciphers", APPLY_FILES),
+        .redis = "tls-ciphers", APPLY_FILES,
+        .option.flags = LOOM_OPTION_UNPROTECTED),
     CONFIG_DEF("tls", "ciphersuites", STR, ciphersuites, "", 0, 1024,
         "The allowed TLS 1.3 cipher suites, separated by colons. Empty means the OpenSSL defaults.",
-        .redis = "tls-ciphersuites", APPLY_FILES),
+        .redis = "tls-ciphersuites", APPLY_FILES,
+        .option.flags = LOOM_OPTION_UNPROTECTED),
     CONFIG_DEF("tls", "groups", STR, groups, "", 0, 256,
         "The allowed key exchange groups, separated by colons. Empty means " TLS_GROUPS
         ", plus X25519MLKEM768 if OpenSSL supports it.",
-        APPLY_FILES),
+        APPLY_FILES,
+        .option.flags = LOOM_OPTION_UNPROTECTED),
     CONFIG_DEF("tls", "prefer_server_ciphers", BOOL, prefer_server_ciphers, "false", 0, 0,
         "If true, the cipher is chosen by this node's order of preference instead of the client's.",
         .redis = "tls-prefer-server-ciphers", APPLY_FILES),

@@ -117,7 +117,7 @@ static int set_appendfsync(const char *value, struct config_translation *ret, st
         if (strcasecmp(sync_in_redis[i], value) != 0) continue;
         strcpy(ret->text, sync_choices[i]);
         if (i == WAL_SYNC_INTERVAL)
-            ret->also[0] = (struct config_pair){{"persistence.interval", 20}, {"1s", 2}};
+            ret->also[0] = (struct config_pair){{"persistence.interval", 20}, {"1s", 2}, false};
         return 0;
     }
     return error_set(error, LOOM_E_CONFIG, "expected always, everysec or no");

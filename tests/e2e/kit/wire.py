@@ -3,6 +3,7 @@
 Replies are returned as str (simple strings), bytes (bulk strings), int, None, list or dict (RESP3). An error reply is
 returned as Refused and is not raised, so that tests can inspect its text.
 """
+import os
 import re
 import select
 import socket
@@ -33,13 +34,16 @@ def parse_info(reply):
 
 class Wire:
     def __init__(self, port, host="127.0.0.1", limit_s=60, receive_bytes=None, tls=None, name="localhost"):
-        family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        """Connects to a TCP port, or to a Unix socket if `port` is a path."""
+        is_unix = isinstance(port, os.PathLike)
+        family = socket.AF_UNIX if is_unix else socket.AF_INET6 if ":" in host else socket.AF_INET
         self.socket = socket.socket(family, socket.SOCK_STREAM)
         if receive_bytes:
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_bytes)
         self.socket.settimeout(limit_s)
-        self.socket.connect((host, port))
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.socket.connect(os.fspath(port) if is_unix else (host, port))
+        if not is_unix:
+            self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls is not None:
             self.socket = tls.wrap_socket(self.socket, server_hostname=name)
         self.file = self.socket.makefile("rb", 1 << 16)

@@ -95,7 +95,7 @@ def test_the_nearest_expiry_leaves_first(scene):
 
 def test_refusals_change_nothing_and_the_file_follows(scene):
     ini = scene.file("node.ini", "[eviction]\npolicy = allkeys-lru\n")
-    node = scene.node(ini)
+    node = scene.node(ini, server__enable_protected_configs="local")
     with node.wire() as wire:
         for words, why in ((("eviction", "siev"), "did you mean sieve"), (("eviction", "lfu", "samples", 0),
                                                                           "expected"),

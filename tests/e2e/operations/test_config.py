@@ -233,7 +233,7 @@ def test_starts_within_two_seconds(scene):
 
 @pytest.mark.needs_wal
 def test_settings_that_programs_read_and_restore(scene):
-    wire = scene.node().wire()
+    wire = scene.node(server__enable_protected_configs="local").wire()
     pairs = wire.ask("CONFIG", "GET", "*")
     settings = dict(zip(pairs[::2], pairs[1::2]))
     assert settings[b"replicaof"] == settings[b"slaveof"] == b""

@@ -23,6 +23,7 @@ from kit.until import until
 def exporting_node(scene, endpoint, **options):
     own = {"endpoint": endpoint, "interval": "100ms", **options}
     return scene.node(node__id="first", exporter__plugins="prometheus,otlp", env={"no_proxy": "*"},
+                      server__enable_protected_configs="local",
                       **{f"exporter_DOT_otlp__{key}": value for key, value in own.items()})
 
 

@@ -94,7 +94,7 @@ def test_concurrent_swaps_lose_no_exporter(scene):
 
 @pytest.mark.needs_wal
 def test_a_second_discovery_swap_corrects_the_first(scene):
-    node = scene.node(discovery_DOT_static__nodes="a:1, b:2")
+    node = scene.node(discovery_DOT_static__nodes="a:1, b:2", server__enable_protected_configs="local")
     with node.wire() as wire, socket.socket(type=socket.SOCK_DGRAM) as dns:
         dns.bind(("127.0.0.1", 0))  # This server never answers.
         dns.settimeout(30)
@@ -135,7 +135,7 @@ def test_a_discovery_plugin_that_finds_no_list_is_swapped_back(scene):
 @pytest.mark.slow
 @pytest.mark.needs_wal
 def test_a_silent_discovery_plugin_is_swapped_back(scene):
-    node = scene.node(discovery_DOT_static__nodes="a:1, b:2")
+    node = scene.node(discovery_DOT_static__nodes="a:1, b:2", server__enable_protected_configs="local")
     with node.wire(limit_s=40) as wire, socket.socket(type=socket.SOCK_DGRAM) as dns:
         dns.bind(("127.0.0.1", 0))
         assert "dns found no list of peers" in wire.ask("PLUGIN", "SWAP", "discovery", "dns", "name", "a.example.",

@@ -55,7 +55,7 @@ def test_a_denial_covers_the_command_that_does_the_same_here(scene):
                           ("module", "PLUGIN LOAD x"), ("module|load", "PLUGIN LOAD x"),
                           ("module|loadex", "PLUGIN LOAD x"), ("failover", "LOOM.CLUSTER TRANSFER 0 x")]:
         assert not allowed(f"+@all -{name}", command) and not allowed(f"+{name}", command), name
-        assert allowed(f"+@all -{name} +{name}", command) and allowed(f"+@all -{name}", "PLUGIN LIST"), name
+        assert allowed(f"+@all -{name} +{name}", command) and allowed(f"+@all -{name}", "PLUGIN SWAP a b"), name
         assert allowed(f"+@all -{name} +{command.split()[0]}", command), name
 
 

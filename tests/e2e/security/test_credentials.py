@@ -149,7 +149,7 @@ def test_rotation_by_rolling_restart(scene, kind):
 
 def test_a_password_that_moves_to_the_other_setting_is_never_refused(scene):
     ini = scene.file("node.ini", "[server]\nrequirepass = kept\n")
-    node = scene.node(ini, acl__login_delay=0)
+    node = scene.node(ini, acl__login_delay=0, server__enable_protected_configs="local")
     with node.wire() as wire:
         for i in range(20):
             first, second = ("kept", f"p{i}") if i % 2 else (f"p{i}", "kept")
@@ -166,7 +166,7 @@ def test_a_password_that_moves_to_the_other_setting_is_never_refused(scene):
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["replicated", "cache"])
 def test_a_reload_disconnects_the_holders_of_a_removed_secret(scene, kind):
-    files = Files(scene, KINDS[kind](scene))
+    files = Files(scene, KINDS[kind](scene, server__enable_protected_configs="local"))
     cluster = files.start([], ["s-old"])
     cluster.pause(2)  # This node does not cooperate.
     for i in (0, 1):

@@ -225,7 +225,7 @@ def test_bad_certificates_of_clients(scene):
     below, fallen = Authority(scene, ca), Authority(scene, ca)
     good, revoked, later = (ca.issue("app", uses=["client"]) for _ in range(3))
     crl = scene.file("crl.pem", ca.crl(revoked, fallen) + below.crl() + fallen.crl())
-    node = ca.node(tls__auth_clients="yes", tls__crl_file=crl)
+    node = ca.node(tls__auth_clients="yes", tls__crl_file=crl, server__enable_protected_configs="local")
     bad = [("certificate has expired", ca.issue(days=-1)), ("certificate is not yet valid", ca.issue(from_days=1)),
            ("certificate revoked", revoked), ("certificate revoked", fallen.issue()),
            ("self-signed certificate", Certificate(scene, "app")), ("local issuer", Authority(scene).issue()),
@@ -358,7 +358,7 @@ def test_reload(scene):
     def configure(directory):
         return scene.file("t.ini",
                           f"[tls]\nclients = on\ncert_file = {directory}/tls.crt\nkey_file = {directory}/tls.key\n")
-    node = scene.node(configure(link))
+    node = scene.node(configure(link), server__enable_protected_configs="local")
     node.tls = ca.client()
     with node.wire() as early:
         link.with_name("next").symlink_to(second.directory)
@@ -382,7 +382,7 @@ def test_reload(scene):
 
 def test_expiry_is_a_metric_and_a_warning(scene):
     ca = Authority(scene)
-    node = ca.node(ca.issue(days=31))
+    node = ca.node(ca.issue(days=31), server__enable_protected_configs="local")
     assert "expires" not in node.log() + node.http("/health")[1]
     with node.wire() as wire:
         for days, words in (29, "within 30 days"), (6, "within 7 days"):

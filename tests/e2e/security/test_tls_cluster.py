@@ -74,7 +74,7 @@ def test_only_an_enrolled_node_with_its_own_certificate_is_let_in(scene):
 def test_a_running_cluster_moves_to_tls(scene):
     """The documented procedure enables TLS node by node, without a restart, while clients write."""
     ca = Authority(scene)
-    cluster = Cluster(scene, cluster__groups=2, server__threads=1).start_all()
+    cluster = Cluster(scene, cluster__groups=2, server__threads=1, server__enable_protected_configs="local").start_all()
     with Clients(cluster, n=2) as clients:
         for i, node in enumerate(cluster.nodes):
             own = ca.issue(cluster.name(i))

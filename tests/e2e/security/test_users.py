@@ -89,7 +89,7 @@ def test_connections_follow_their_users(scene):
 
 
 def test_requirepass_is_the_password_of_the_default_user(scene):
-    node = scene.node(server__requirepass="one")
+    node = scene.node(server__requirepass="one", server__enable_protected_configs="local")
     admin = login(node, "default", "one")
     assert hashlib.sha256(b"one").hexdigest().encode() in admin.ask("ACL", "LIST")[0]
     setuser(admin, "default", "-keys")

@@ -29,7 +29,7 @@ static bool accept_check(struct call *call, uint32_t n_words)
 
 static void cmd_cluster_replicas(struct call *call)
 {
-    const struct config_pair pair = {slice_of_text("cluster.replicas"), call->argv[2]};
+    const struct config_pair pair = {slice_of_text("cluster.replicas"), call->argv[2], false};
     struct error error = {0};
     int64_t n;
 
@@ -432,34 +432,46 @@ static void run_restart_lost(struct call *call)
 
 const struct command loom_cluster_subcommands[] = {
     SUBCOMMAND("status", run_status, 2, "",
-               "Returns the nodes, the groups and the changes in progress."),
-    SUBCOMMAND("members", run_members, 2, "", "Returns the details of each node."),
+               "Returns the nodes, the groups and the changes in progress.",
+               .acl.redis_commands = "cluster|nodes"),
+    SUBCOMMAND("members", run_members, 2, "", "Returns the details of each node.",
+               .acl.redis_commands = "cluster|nodes"),
     SUBCOMMAND("crossslot", cross_slot_run, 2, "",
-               "Returns each node's counts of the requests that a split would break."),
+               "Returns each node's counts of the requests that a split would break.",
+               .acl.redis_commands = ""),
     SUBCOMMAND("check", cmd_cluster_check, 2, "",
-               "Reports replicas on this node that differ from other members."),
+               "Reports replicas on this node that differ from other members.",
+               .acl.redis_commands = ""),
     SUBCOMMAND("scrub", run_scrub, 2, "",
-               "Starts comparing the data of this node's groups with the other members."),
+               "Starts comparing the data of this node's groups with the other members.",
+               .acl.redis_commands = ""),
     SUBCOMMAND("reinstall", run_reinstall, -4, "group name [CHECK]",
-               "Replaces this node's diverged copy of a group with that of the named member."),
+               "Replaces this node's diverged copy of a group with that of the named member.",
+               .acl.redis_commands = "replicaof slaveof cluster|replicate"),
     SUBCOMMAND("remove", run_remove, -3, "name [CHECK]",
-               "Starts the permanent removal of a member from the cluster."),
+               "Starts the permanent removal of a member from the cluster.",
+               .acl.redis_commands = "cluster|forget"),
     SUBCOMMAND("transfer", run_transfer, 4, "group name",
                "Asks the leader of a group to transfer the leadership to a member.",
-               .acl.redis_commands = "failover"),
+               .acl.redis_commands = "failover cluster|failover"),
     SUBCOMMAND("drain", run_drain, 4, "name <ON | OFF>",
-               "Asks a member to give up all leadership, until OFF."),
+               "Asks a member to give up all leadership, until OFF.",
+               .acl.redis_commands = "failover cluster|failover"),
     SUBCOMMAND("rebalance", run_rebalance, 2, "",
-               "Asks the leader of each group to transfer the leadership to the preferred leader."),
+               "Asks the leader of each group to transfer the leadership to the preferred leader.",
+               .acl.redis_commands = "failover cluster|failover"),
     SUBCOMMAND("replicas", cmd_cluster_replicas, -3, "count [CHECK]",
-               "Changes the number of voters of each group."),
-    SUBCOMMAND(
-        "groups", cmd_cluster_groups, -3, "count [CHECK]",
-        "Starts splitting the Raft groups until there are this many. This cannot be undone."),
+               "Changes the number of voters of each group.",
+               .acl.redis_commands = "config|set cluster|replicate"),
+    SUBCOMMAND("groups", cmd_cluster_groups, -3, "count [CHECK]",
+               "Starts splitting the Raft groups until there are this many. This cannot be undone.",
+               .acl.redis_commands = "cluster|setslot"),
     SUBCOMMAND("recover", run_recover, -3, "<UNSAFE | CHECK> [PARTIAL]",
-               "Forces this node to continue without the lost members. May lose writes."),
+               "Forces this node to continue without the lost members. May lose writes.",
+               .acl.redis_commands = "replicaof slaveof cluster|failover cluster|reset"),
     SUBCOMMAND("restart-lost", run_restart_lost, 3, "<UNSAFE | CHECK>",
-               "Restarts lost groups without keys, or returns the name of the node that can."),
+               "Restarts lost groups without keys, or returns the name of the node that can.",
+               .acl.redis_commands = "cluster|addslots cluster|reset"),
     SUBCOMMAND("help", cmd_help, 2, "", "Lists the subcommands."),
     CMD_END,
 };

@@ -7,6 +7,7 @@
 #include "core/plugin/builds.h"
 #include "core/server/audit.h"
 #include "plugins/internal/cluster/settings/settings_private.h"
+#include "plugins/internal/common/option_default.h"
 
 static bool is_policy(const struct config_key *key)
 {
@@ -60,7 +61,8 @@ static void notify_observer(struct settings *s)
     struct text pairs = {0};
 
     SETTINGS_EACH (setting, settings_fields_of(&s->protocol.record).list) {
-        const struct config_pair pair = {slice_of_text(setting.name), slice_of_text(setting.value)};
+        const struct config_pair pair = {slice_of_text(setting.name), slice_of_text(setting.value),
+                                         false};
 
         if (strcmp(setting.value, SETTING_DEFAULT) != 0) text_add_bytes(&pairs, &pair, sizeof pair);
     }
@@ -121,6 +123,22 @@ static void add_staged(void *settings, const struct config_key *key, const char 
     setting_put(is_local ? &s->local : &s->changes, &change);
 }
 
+/* check_protection() refuses a change of a protected setting that this node does not allow for the
+ * client. `client` is the text of struct settings_request. */
+static int check_protection(struct config *config, const char *name, const char *client,
+                            struct error *error)
+{
+    enum client_route route = client[1] > '0' ? (enum client_route)(client[1] - '0') : ROUTE_REMOTE;
+
+    config_lock(config);
+    const struct config_key *key = config_find(config, name);
+    bool is_protected = key != NULL && config_is_protected(key->plugin, &key->def.option);
+
+    config_unlock(config);
+    if (!is_protected || protection_is_lifted(config, route)) return 0;
+    return error_set(error, LOOM_E_CONFIG, CONFIG_PROTECTED_ERROR, name);
+}
+
 int settings_stage(struct settings *s, const struct settings_request *request, size_t *ret_at,
                    struct error *error)
 {
@@ -144,6 +162,11 @@ int settings_stage(struct settings *s, const struct settings_request *request, s
     SETTINGS_EACH (setting, settings_fields_of(&s->protocol.record).list)
         if (request->n_pairs == 0 && *setting.author != '\0')
             setting_put(&s->changes, &(struct setting){.name = setting.name});
+    /* config_set() has not seen a reset, or the options of a plugin that was loaded since. */
+    SETTINGS_EACH (change, text_bytes(&s->changes))
+        if (rc == 0) rc = check_protection(config, change.name, request->client, error);
+    SETTINGS_EACH (change, text_bytes(&s->local))
+        if (rc == 0) rc = check_protection(config, change.name, request->client, error);
     if (rc == 0 && (s->changes.failed || s->local.failed))
         return error_set(error, LOOM_E_NOMEM, "out of memory");
     return rc;
@@ -282,7 +305,7 @@ static int set_values(struct config *config, const struct text *changes, bool is
     for (int is_option = 1; is_option >= 0; is_option--)
         SETTINGS_EACH (change, text_bytes(changes)) {
             const struct config_pair pair = {slice_of_text(change.name),
-                                             slice_of_text(change.value)};
+                                             slice_of_text(change.value), false};
             bool is_of_policy =
                 slice_begins(pair.name, "eviction.") && !slice_is(pair.name, "eviction.policy");
 
@@ -358,15 +381,23 @@ bool settings_are_socket_only(struct config *config)
 }
 
 /* admit_change() audits a command that another node has received, and checks it against this node's
- * server.admin_socket_only. */
+ * server.admin_socket_only and server.enable_protected_configs. */
 static int admit_change(struct settings *s, const struct settings_fields *next, const char *client,
                         struct error *error)
 {
-    bool is_denied = *client != '1' && settings_are_socket_only(s->server->config);
-    struct loom_slice user = slice_of_text(client + 1);
+    struct loom_slice user = slice_of_text(client + strnlen(client, 2));
     const struct loom_slice node = slice_cut(&user, ' '), address = slice_cut(&user, ' ');
     char from[64];
-    const struct audit_event event = {AUDIT_CONFIG, is_denied ? AUDIT_DENIED : AUDIT_ACCEPTED,
+    int rc = 0;
+
+    if (*client != '1' && settings_are_socket_only(s->server->config))
+        rc = error_set(error, LOOM_E_UNSUPPORTED,
+                       "server.admin_socket_only is set here, but not on %.*s",
+                       CMD_SHOWN(node, 128));
+    SETTINGS_EACH (change, next->list)
+        if (rc == 0 && change.version == next->version)
+            rc = check_protection(s->server->config, change.name, client, error);
+    const struct audit_event event = {AUDIT_CONFIG, rc != 0 ? AUDIT_DENIED : AUDIT_ACCEPTED,
                                       .user = user, .from = from};
 
     snprintf(from, sizeof from, "%.*s", CMD_SHOWN(address, sizeof from - 1));
@@ -375,9 +406,7 @@ static int admit_change(struct settings *s, const struct settings_fields *next, 
             !audit_report(s->server, &event, "config|set %s %s, through %.*s", change.name,
                           change.value, CMD_SHOWN(node, 128)))
             return error_set(error, LOOM_E_IO, AUDIT_REFUSAL);
-    if (!is_denied) return 0;
-    return error_set(error, LOOM_E_UNSUPPORTED,
-                     "server.admin_socket_only is set here, but not on %.*s", CMD_SHOWN(node, 128));
+    return rc;
 }
 
 /* A value that is already missing here does not block other changes, so a rollback can complete. */

@@ -116,9 +116,9 @@ static void change_for_client(struct call *call, const struct config_pair *pairs
     request->flags = flags;
     request->is_config_set = slice_is(call->argv[0], "config") && !(flags & SETTINGS_RESET);
     conn_peer(conn_of(call->session), from, sizeof from);
-    snprintf(request->client, sizeof request->client, "%d%.127s %s %.200s",
-             settings_are_socket_only(config), config->node.id, from,
-             login_name(conn_of(call->session)));
+    snprintf(request->client, sizeof request->client, "%d%d%.127s %s %.200s",
+             settings_are_socket_only(config), (int)protection_route_of(call), config->node.id,
+             from, login_name(conn_of(call->session)));
     const char *refusal = queue_request(settings_of(server_of(call)), request);
 
     if (refusal != NULL) refuse_request(request, refusal);

@@ -10,6 +10,7 @@
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/settings/protocol.h"
 #include "plugins/internal/cluster/settings/settings.h"
+#include "plugins/internal/common/protection.h"
 
 /* A command that waits for the thread. The texts of its pairs follow them. */
 struct settings_request {
@@ -22,8 +23,8 @@ struct settings_request {
     char word[CLUSTER_NAME_BYTES];
     unsigned flags;
     bool is_config_set;
-    /* '1' if server.admin_socket_only is set and else '0', then the node, the address and the
-     * user, with spaces between them. */
+    /* '1' if server.admin_socket_only is set and else '0', and the digit of the enum client_route.
+     * The node, the address and the user follow, with spaces between them. */
     char client[SETTINGS_REASON_BYTES];
     char error[640]; /* The error reply without its '-', or "" after a success. */
     size_t n_pairs;

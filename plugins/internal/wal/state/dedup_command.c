@@ -22,7 +22,7 @@ const struct command dedup_command_defs[] = {
         "token command key [argument ...]",
         "Executes a single-key write at most once per token. A repeated token returns the original "
         "reply.",
-        CMD_KEYS(3, 3, 1), .shape = SHAPE_WRAPPER),
+        CMD_KEYS(3, 3, 1), .shape = SHAPE_WRAPPER, .acl.redis_commands = ""),
     {0},
 };
 

@@ -250,13 +250,15 @@ enum loom_permission {
  * command is released. */
 struct loom_acl {
     /* Bits of enum loom_category. They are added to the categories that the host derives from the
-     * command's group, flags and keys. @slow replaces @fast, and @fast replaces @slow. */
+     * command's group, flags and keys. @slow replaces @fast, and @fast replaces @slow. A command in
+     * @admin is also in @dangerous, and never in @read, @write or @keyspace. */
     uint32_t categories;
     uint8_t first_key, other_keys; /* The enum loom_permission of key 0, and of all later keys. */
 
-    /* NULL, or the Redis commands whose work this command does, in lowercase and separated by
-     * spaces, such as "flushall config|set". A rule that denies one of them also denies this
-     * command and its subcommands. A rule that allows one of them does not allow it. */
+    /* The Redis commands whose work this command does, in lowercase and separated by spaces, such
+     * as "flushall config|set". A rule that denies one of them, by name or by category, also denies
+     * this command and its subcommands. A rule that allows one of them does not allow it. The empty
+     * text states that Redis has no such command, and NULL has the same effect. */
     const char *redis_commands;
 };
 

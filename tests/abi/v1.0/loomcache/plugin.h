@@ -143,7 +143,13 @@ enum loom_option_flag {
      * commands. A running command keeps its `self`, which stays valid until fini(). fini() receives
      * the original, so option_changed() may update fields, but must not allocate or free anything.
      * Only command plugins can use this flag, and not for a secret. */
-    LOOM_OPTION_CLUSTER_WIDE = 8
+    LOOM_OPTION_CLUSTER_WIDE = 8,
+
+    /* Without this flag, a text option or a secret is protected: only the configuration and the
+     * admin socket can change it, unless server.enable_protected_configs allows more. With this
+     * flag, every client that may run CONFIG SET can. Never set it for a path, an address, a
+     * credential or code. The options of eviction policies are never protected. */
+    LOOM_OPTION_UNPROTECTED = 16
 };
 
 /* This struct defines one option. Create it with one of the LOOM_OPTION macros below. A plugin may

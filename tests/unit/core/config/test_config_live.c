@@ -219,7 +219,7 @@ static const struct {
 
 static struct config_pair pair(const char *name, const char *value)
 {
-    return (struct config_pair){slice_of(name, strlen(name)), slice_of(value, strlen(value))};
+    return (struct config_pair){slice_of(name, strlen(name)), slice_of(value, strlen(value)), true};
 }
 
 /* --- the disk --------------------------------------------------------------------------------- */

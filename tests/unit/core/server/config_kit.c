@@ -104,7 +104,7 @@ const char *get(struct config *config, const char *name)
 
 int set(struct config *config, const char *name, const char *value)
 {
-    struct config_pair pair = {slice_of(name, strlen(name)), slice_of(value, strlen(value))};
+    struct config_pair pair = {slice_of(name, strlen(name)), slice_of(value, strlen(value)), true};
     size_t at = 99;
     int rc;
 

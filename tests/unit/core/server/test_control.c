@@ -533,9 +533,9 @@ TestSuite(rss, .init = open_guarded, .fini = close_all);
 
 Test(rss, writes_are_refused_while_the_process_is_too_large)
 {
-    const struct config_pair off = {slice_of_text("server.process_memory_max"), slice_of("0", 1)};
-    const struct config_pair much = {slice_of_text("server.process_memory_max"), slice_of("4GiB", 4)};
-    const struct config_pair little = {slice_of_text("server.process_memory_max"), slice_of("64KiB", 5)};
+    const struct config_pair off = {slice_of_text("server.process_memory_max"), slice_of("0", 1), false};
+    const struct config_pair much = {slice_of_text("server.process_memory_max"), slice_of("4GiB", 4), false};
+    const struct config_pair little = {slice_of_text("server.process_memory_max"), slice_of("64KiB", 5), false};
     struct error error = {0};
     size_t at;
 
@@ -554,8 +554,8 @@ Test(rss, writes_are_refused_while_the_process_is_too_large)
  * neither as used nor as free. */
 Test(rss, a_lowered_limit_waits_until_the_kernel_has_the_freed_pages)
 {
-    const struct config_pair much = {slice_of_text("server.process_memory_max"), slice_of_text("1GiB")};
-    const struct config_pair less = {slice_of_text("server.process_memory_max"), slice_of_text("128MiB")};
+    const struct config_pair much = {slice_of_text("server.process_memory_max"), slice_of_text("1GiB"), false};
+    const struct config_pair less = {slice_of_text("server.process_memory_max"), slice_of_text("128MiB"), false};
     const size_t bytes = 128 << 20;
     struct mem_waste waste;
     struct error error = {0};
