@@ -18,6 +18,7 @@ WITHOUT_EXAMPLES = {
     "lolwut": "It does not work on data.",
     **dict.fromkeys(("script|kill", "function|kill"), "It fails unless a script is running."),
     **dict.fromkeys(("loom.abandon", "loom.discard", "loom.queued", "loom.requeue"), "It needs a source."),
+    **dict.fromkeys(("loom.users|get", "loom.users|set"), "Only nodes send it."),
 }
 # These replies depend on the representation of the data or on the time.
 UNLIKE_VALKEY = re.compile("MEMORY USAGE|XINFO STREAM|FUNCTION DUMP|HP?TTL")
@@ -42,7 +43,8 @@ def start(scene):
 
 def test_every_data_command_has_an_example(scene):
     names = {name for name, entry in entries(start(scene)).items() if not entry[9] and not name.endswith("|help")
-             and ({"@read", "@write", "@keyspace", "@scripting"} & set(entry[6]))}
+             and ({"@read", "@write", "@keyspace", "@scripting"} & set(entry[6])
+                  or name.startswith("loom.") and {"write", "readonly"} & set(entry[2]))}
     missing = sorted(names.difference(WITHOUT_EXAMPLES, *(example.names for example in ALL_EXAMPLES)))
     assert "zadd" in names
     assert not missing, f'{", ".join(missing)}: add an example, such as "HGET @hash field:$i", to {PLACE}'
