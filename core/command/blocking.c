@@ -3,8 +3,8 @@
 
 #include <string.h>
 
+#include "core/base/int_encoding.h"
 #include "core/base/mem.h"
-#include "core/base/pack.h"
 #include "core/protocol/reply_reader.h"
 #include "core/store/effects.h"
 #include "core/store/types.h"
@@ -21,15 +21,12 @@ static void log_waiter(const struct store_key *key, enum effect_kind kind, uint6
 static void log_new_waiter(const struct store_key *key, const struct waiter *waiter,
                            uint64_t timeout_ms)
 {
-    char body[17 + TYPES_NAME_MAX];
-    struct pack p = pack_into(body, sizeof body);
+    char body[17 + TYPES_NAME_MAX], *end = body;
 
     if (!effects_are_logged()) return;
-    pack_u64(&p, waiter->queue_id);
-    pack_u64(&p, timeout_ms);
-    pack_u8(&p, waiter->on_removal);
-    if (waiter->type != NULL) pack_bytes(&p, waiter->type->name, strlen(waiter->type->name));
-    effects_add_for(key, EFFECT_WAITER_ADD, waiter->wait_id, packed(&p));
+    end = le_put(le_put(le_put(end, waiter->queue_id, 8), timeout_ms, 8), waiter->on_removal, 1);
+    if (waiter->type != NULL) end = mempcpy(end, waiter->type->name, strlen(waiter->type->name));
+    effects_add_for(key, EFFECT_WAITER_ADD, waiter->wait_id, slice_of(body, (size_t)(end - body)));
 }
 
 static void join_wait_queues(const struct call *call, const struct loom_wait *wait)

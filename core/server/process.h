@@ -1,5 +1,5 @@
-/* This header has functions that limit the memory of the process. Each costs a few system
- * calls, and any thread may call them unless marked otherwise. */
+/* This header has functions that limit the memory of the process. They may purge the allocator,
+ * which takes milliseconds. Any thread may call them unless marked otherwise. */
 #ifndef CORE_SERVER_PROCESS_H
 #define CORE_SERVER_PROCESS_H
 

@@ -190,25 +190,27 @@ char *effect_delta_write(char *to, struct loom_slice old, struct loom_slice next
 int effect_delta_apply(struct loom_slice delta, struct loom_slice old, char **ret_at,
                        size_t *ret_bytes)
 {
-    struct unpack u = unpack_of(delta);
-    uint32_t check = unpack_u32(&u);
-    uint64_t bytes, done = 0, n, from;
+    if (delta.len < 4) return LOOM_E_CORRUPT;
+    const char *next = delta.data + 4, *end = delta.data + delta.len;
+    uint64_t bytes, done = 0, n_added, n, from;
+    bool is_valid = true;
 
-    if (u.bad || !varint_take(&u.at, u.end, &bytes) || bytes > STORE_VALUE_MAX)
-        return LOOM_E_CORRUPT;
+    if (!varint_take(&next, end, &bytes) || bytes > STORE_VALUE_MAX) return LOOM_E_CORRUPT;
     char *at = mem_alloc(MEM_BUFFER, bytes + 1);
 
     if (at == NULL) return LOOM_E_NOMEM;
-    while (!u.bad && u.at < u.end) {
-        u.bad = !varint_take(&u.at, u.end, &n);
-        const struct loom_slice added = unpack_slice(&u, n);
+    while (is_valid && next < end) {
+        if (!(is_valid = varint_take(&next, end, &n_added) && n_added <= (size_t)(end - next)))
+            break;
+        const char *added = next;
 
-        u.bad |= !varint_take(&u.at, u.end, &n) || !varint_take(&u.at, u.end, &from) ||
-                 from > old.len || n > old.len - from || added.len + n > bytes - done;
-        if (!u.bad) memcpy(mempcpy(at + done, added.data, added.len), old.data + from, n);
-        done += added.len + n;
+        next += n_added;
+        is_valid = varint_take(&next, end, &n) && varint_take(&next, end, &from) &&
+                   from <= old.len && n <= old.len - from && n_added + n <= bytes - done;
+        if (is_valid) memcpy(mempcpy(at + done, added, n_added), old.data + from, n);
+        done += is_valid ? n_added + n : 0;
     }
-    if (u.bad || done != bytes || effect_check(slice_of(at, bytes)) != check) {
+    if (!is_valid || done != bytes || effect_check(slice_of(at, bytes)) != le_get(delta.data, 4)) {
         mem_free(MEM_BUFFER, at);
         return LOOM_E_CORRUPT;
     }

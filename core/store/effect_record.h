@@ -12,7 +12,7 @@
 #ifndef CORE_STORE_EFFECT_RECORD_H
 #define CORE_STORE_EFFECT_RECORD_H
 
-#include "core/base/pack.h"
+#include "core/base/int_encoding.h"
 
 /* The comments give the number and then the body. An expiry time of 0 means none. */
 enum effect_kind {

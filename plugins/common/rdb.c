@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 
 #define LZF_GROWTH_MAX 88u    /* Three bytes of LZF data expand to at most 264 bytes. */
 #define PACKED_DIGITS_MAX 11u /* Length of "-2147483648". */

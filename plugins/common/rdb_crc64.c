@@ -9,7 +9,7 @@
 #include <wmmintrin.h>
 #endif
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/common/rdb.h"
 
 #define POLYNOMIAL_REFLECTED 0x95ac9329ac4bc9b5ull

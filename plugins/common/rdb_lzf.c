@@ -6,7 +6,7 @@
  * added to the length. Its five low bits and the following byte are the distance minus one. */
 #include <string.h>
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/common/rdb.h"
 
 /* lzf_repeat() copies a back reference. If source and destination overlap, it copies byte by byte,

@@ -171,7 +171,7 @@ def rule_public_plugins_use_the_public_abi():
         parts = path.relative_to(SOURCE).parts
         allowed = ("include/", "plugins/common/", f"plugins/{parts[1]}/common/", "/".join(parts[:-1]) + "/")
         if "common" in parts:  # The helpers compile their own copy of these.
-            allowed += ("core/base/bytes.h", "core/base/pack.h")
+            allowed += ("core/base/bytes.h", "core/base/int_encoding.h")
         yield from (f"{'/'.join(parts)} includes {used}" for used in includes(path) if not used.startswith(allowed))
 
 

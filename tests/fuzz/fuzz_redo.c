@@ -9,6 +9,7 @@
 
 #include "core/base/mem.h"
 #include "core/plugin/registry.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/wal/records/log_entry.h"
 #include "tests/kit/effects_kit.h"
 

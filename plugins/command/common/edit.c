@@ -2,9 +2,9 @@
  * collection_apply_edit(). */
 #include "plugins/command/common/edit.h"
 
-#include "core/base/pack.h"
 #include "plugins/command/common/argument.h"
 #include "plugins/command/common/collection.h"
+#include "plugins/common/pack.h"
 
 enum edit_operation { EDIT_INSERT, EDIT_REMOVE, EDIT_SPLICE };
 

@@ -6,10 +6,10 @@
  *
  * Numbers are encoded as LEB128. Order differences are modulo 2^64, and start from 0 in each
  * chunk. */
-#include "core/base/pack.h"
 #include "plugins/command/common/argument.h"
 #include "plugins/command/common/collection.h"
 #include "plugins/command/common/edit.h"
+#include "plugins/common/pack.h"
 
 #define NUMBERS_BYTES (3 * VARINT_BYTES)
 

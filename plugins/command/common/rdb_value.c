@@ -2,7 +2,7 @@
  * the encodings of lengths and strings. */
 #include "plugins/command/common/rdb_value.h"
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/common/rdb.h"
 
 #define UNKNOWN UINT64_MAX

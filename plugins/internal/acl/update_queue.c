@@ -13,8 +13,8 @@
  *   BROADCAST_USERS   u64 id of the sender | u64 version that is active on the sender */
 #include <sched.h>
 
-#include "core/base/pack.h"
 #include "core/server/conn_requests.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/acl/acl.h"
 #include "plugins/internal/common/peer_messages.h"
 

@@ -3,7 +3,6 @@
  * As with CONFIG SET of a cluster-wide setting, only this node checks the client's permissions.
  * Each member applies its own server.admin_socket_only and server.enable_protected_configs, and
  * writes its own audit log. */
-#include "core/base/pack.h"
 #include "core/base/random.h"
 #include "core/command/broadcast.h"
 #include "core/config/config_table.h"
@@ -11,6 +10,7 @@
 #include "core/server/cmd_defs.h"
 #include "core/server/login.h"
 #include "core/server/survey.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/common/reply_texts.h"

@@ -11,13 +11,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/base/pack.h"
 #include "core/base/text.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/conn_blocked.h"
 #include "core/server/login.h"
 #include "core/server/survey.h"
 #include "plugins/common/array_sort.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/cluster/client_view_api.h"
 #include "plugins/internal/common/conn_describe.h"

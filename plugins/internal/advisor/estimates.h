@@ -5,7 +5,7 @@
 
 #include <math.h>
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/advisor/candidates.h"
 
 #define ESTIMATES_NAME_BYTES 72u

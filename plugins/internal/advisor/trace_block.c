@@ -2,7 +2,7 @@
 #include "plugins/internal/advisor/trace_block.h"
 
 #include "core/base/crc32c.h"
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 
 #define TRACE_MAGIC "LOOMTRAC"
 #define MAGIC_BYTES 8u

@@ -3,8 +3,8 @@
 #include "plugins/internal/cluster/surveys.h"
 
 #include "core/base/mem.h"
-#include "core/base/pack.h"
 #include "core/server/conn_requests.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/node/node_layer.h"
 

@@ -7,9 +7,9 @@
 #ifndef PLUGINS_INTERNAL_CONSOLE_FIGURES_H
 #define PLUGINS_INTERNAL_CONSOLE_FIGURES_H
 
-#include "core/base/pack.h"
 #include "core/server/survey.h"
 #include "core/store/pool.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/console/history.h"
 
 #define FIGURES_FORMAT 1 /* The version of the question and the answer. */

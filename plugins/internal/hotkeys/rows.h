@@ -9,8 +9,8 @@
 #ifndef PLUGINS_INTERNAL_HOTKEYS_ROWS_H
 #define PLUGINS_INTERNAL_HOTKEYS_ROWS_H
 
-#include "core/base/pack.h"
 #include "core/base/text.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/hotkeys/sketch.h"
 
 struct permissions;

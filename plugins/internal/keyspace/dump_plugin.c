@@ -11,10 +11,10 @@
  * The metadata are the type's version (1 byte), 1 for an object or 0 for a packed value (1 byte),
  * and the time from loom_object_set_last_expiry() (8 bytes, little endian). */
 #include "core/base/mem.h"
-#include "core/base/pack.h"
 #include "core/command/command_api.h"
 #include "core/store/dry_run.h"
 #include "core/store/types.h"
+#include "plugins/common/pack.h"
 #include "plugins/common/rdb.h"
 #include "plugins/internal/common/reply_texts.h"
 #include "plugins/internal/keyspace/keyspace.h"

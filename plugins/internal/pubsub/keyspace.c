@@ -3,7 +3,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/common/peer_messages.h"
 #include "plugins/internal/pubsub/broker.h"
 #include "plugins/internal/sources/api.h"

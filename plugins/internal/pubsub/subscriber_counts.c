@@ -4,7 +4,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 
 #define DIGEST_INTERVAL_MS 1000u
 #define STEP_TOPICS 4096u /* Maximum number of counts that are resent or removed in one tick. */

@@ -2,8 +2,8 @@
 #include "plugins/internal/scripting/busy.h"
 
 #include "core/base/clock.h"
-#include "core/base/pack.h"
 #include "core/command/unit.h"
+#include "plugins/common/pack.h"
 
 #define SHOWN_WORDS 8u
 #define SHOWN_BYTES 128u

@@ -2,9 +2,9 @@
 #include "plugins/internal/sources/cached.h"
 
 #include "core/base/mem.h"
-#include "core/base/pack.h"
 #include "core/command/call.h"
 #include "core/store/types.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/sources/claims.h"
 #include "plugins/internal/sources/command_keys.h"
 #include "plugins/internal/sources/freshness.h"

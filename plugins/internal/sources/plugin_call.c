@@ -3,7 +3,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/sources/worker.h"
 
 /* A value must stay cached until the waiting commands have run again. */

@@ -2,10 +2,10 @@
 #include "plugins/internal/sources/state.h"
 
 #include "core/base/mem.h"
-#include "core/base/pack.h"
 #include "core/base/text.h"
 #include "core/command/call.h"
 #include "core/store/logged.h"
+#include "plugins/common/pack.h"
 
 #define TAG_BYTES 4u
 #define MARK_HEAD_BYTES 9u

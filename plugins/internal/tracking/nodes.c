@@ -17,8 +17,8 @@
  * Suppose that a node sends ASK at some time and receives the ANSWER with no CHANGE missing. It
  * then holds a lease from the answering node, counted from that time. The answering node waits for
  * ACKs for a quarter longer than the lease. */
-#include "core/base/pack.h"
 #include "core/server/conn_requests.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/common/peer_messages.h"
 #include "plugins/internal/tracking/tracking.h"
 

@@ -3,7 +3,7 @@
 #ifndef TOOLS_LOOMCTL_BACKUP_ARCHIVE_PRIVATE_H
 #define TOOLS_LOOMCTL_BACKUP_ARCHIVE_PRIVATE_H
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "tools/loomctl/backup/archive.h"
 
 #define ARCHIVE_MAGIC "LOOMBACK"

@@ -6,9 +6,9 @@
 #include <string.h>
 
 #include "core/base/bytes.h"
-#include "core/base/pack.h"
 #include "core/base/secret.h"
 #include "core/plugin/options.h"
+#include "plugins/common/pack.h"
 
 #define PASSWORD_MAX 512 /* The same limit as server.requirepass. */
 #define DEFAULT_PORT 7654

@@ -3,8 +3,8 @@
 
 #include <inttypes.h>
 
-#include "core/base/pack.h"
 #include "core/store/store.h"
+#include "plugins/common/pack.h"
 #include "plugins/common/rdb.h"
 #include "tools/loomctl/cli/progress_bar.h"
 

@@ -14,7 +14,7 @@
 
 #include "core/base/hash.h"
 #include "core/base/index.h"
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/common/rdb.h"
 #include "plugins/internal/common/disk.h"
 #include "tools/loomctl/cli/interrupt.h"

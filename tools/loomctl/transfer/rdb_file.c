@@ -5,8 +5,8 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "core/base/pack.h"
 #include "core/store/store.h"
+#include "plugins/common/pack.h"
 #include "plugins/common/rdb.h"
 #include "tools/loomctl/cli/print.h"
 

@@ -4,10 +4,10 @@
  * A write is never sent twice. If its connection closes, other clients may already have read and
  * overwritten its value, which a second execution would bring back. */
 #include "core/base/mem.h"
-#include "core/base/pack.h"
 #include "core/command/transaction.h"
 #include "core/protocol/reply.h"
 #include "core/store/extension.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/cluster/cache/cache_private.h"
 #include "plugins/internal/wal/files/headroom.h"

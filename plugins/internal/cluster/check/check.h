@@ -15,7 +15,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_CHECK_CHECK_H
 #define PLUGINS_INTERNAL_CLUSTER_CHECK_CHECK_H
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/cluster/base/cluster_settings.h"
 #include "plugins/internal/wal/wal_node.h"
 

@@ -1,7 +1,7 @@
 /* This file counts the copies of acknowledged writes for WAIT and WAITAOF (copies.h). */
 #include "plugins/internal/cluster/commands/copies.h"
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/transport/peer.h"
 #include "plugins/internal/wal/wal_plugin.h"

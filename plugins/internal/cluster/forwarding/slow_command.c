@@ -8,8 +8,8 @@
 #include <inttypes.h>
 
 #include "core/base/log.h"
-#include "core/base/pack.h"
 #include "core/command/unit.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/cluster/forwarding/forward.h"
 #include "plugins/internal/wal/state/delivery.h"
 #include "plugins/internal/wal/write/group.h"

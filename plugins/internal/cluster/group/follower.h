@@ -23,7 +23,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_GROUP_FOLLOWER_H
 #define PLUGINS_INTERNAL_CLUSTER_GROUP_FOLLOWER_H
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/cluster/group/read_ticket.h"
 
 struct cluster;

@@ -23,7 +23,7 @@
 #define PLUGINS_INTERNAL_CLUSTER_GROUP_READ_REPORT_H
 
 #include "core/base/error.h"
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 
 #define READ_REPORT_TERM 0u
 enum { READ_REPORT_HITS, READ_REPORT_MISSES };

@@ -14,7 +14,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_CLUSTER_FILE_H
 #define PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_CLUSTER_FILE_H
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/cluster/membership/membership_layer.h"
 
 enum cluster_file_state {

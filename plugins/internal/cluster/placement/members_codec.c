@@ -24,7 +24,7 @@
  * The encoding is canonical and allows no trailing bytes, so equal tables have equal bytes. Each
  * layout is described by one function, which both encodes and decodes. */
 #include "core/base/mem.h"
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/cluster/placement/members.h"
 
 #define MEMBERS_FORMAT 4

@@ -11,7 +11,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_PLACEMENT_SETTINGS_RECORD_H
 #define PLUGINS_INTERNAL_CLUSTER_PLACEMENT_SETTINGS_RECORD_H
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/cluster/placement/ring.h"
 
 #define SETTINGS_RECORD_BYTES_MAX (32u << 10)

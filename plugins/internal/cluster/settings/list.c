@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "core/base/hash.h"
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 
 static const char *take_string(struct unpack *u)
 {

@@ -10,7 +10,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_TRANSPORT_FIELDS_H
 #define PLUGINS_INTERNAL_CLUSTER_TRANSPORT_FIELDS_H
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 
 enum hello_field {
     HELLO_FIELD_PARTITIONS = 1, /* Number: the groups that storage.partitions allows. */

@@ -25,7 +25,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_TRANSPORT_FORWARD_FRAME_H
 #define PLUGINS_INTERNAL_CLUSTER_TRANSPORT_FORWARD_FRAME_H
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 
 #define FORWARD_HEAD_BYTES 20u
 enum {

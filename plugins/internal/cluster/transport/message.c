@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 
 #define FIELD(name, bytes) {offsetof(struct message_in, name), bytes}
 

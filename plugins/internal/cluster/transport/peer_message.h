@@ -2,7 +2,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_TRANSPORT_PEER_MESSAGE_H
 #define PLUGINS_INTERNAL_CLUSTER_TRANSPORT_PEER_MESSAGE_H
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/cluster/transport/peer.h"
 
 /* The payload is borrowed, and is valid until the handler returns. */

@@ -7,7 +7,7 @@
 
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/common/state_file.h"
 #include "plugins/internal/wal/files/segment.h"
 #include "plugins/internal/wal/files/snapshot_private.h"

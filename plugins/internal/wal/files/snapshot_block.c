@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "core/base/crc32c.h"
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/wal/files/snapshot_private.h"
 
 static const char head_mark[8] = "LOOMSNAP", foot_mark[8] = "LOOMSEND", block_mark[4] = "LBLK";

@@ -3,8 +3,8 @@
 #ifndef PLUGINS_INTERNAL_WAL_RECORDS_CHECKPOINT_RECORD_H
 #define PLUGINS_INTERNAL_WAL_RECORDS_CHECKPOINT_RECORD_H
 
-#include "core/base/pack.h"
 #include "core/store/types.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/wal/records/checkpoint.h"
 
 #define CHECKPOINT_RECORD_EXPIRES 1u /* This is the only valid bit in a record's flags. */

@@ -5,7 +5,7 @@
 
 #include "core/base/buffer_poison.h"
 #include "core/base/mem.h"
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 
 #define KEEP_BYTES (256u << 10)
 #define FIRST_BYTES 4096u

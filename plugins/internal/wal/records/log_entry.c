@@ -3,6 +3,7 @@
 
 #include "core/command/command_api.h"
 #include "core/store/types.h"
+#include "plugins/common/pack.h"
 
 #define TIMESTAMP_OFFSET 1u
 #define HEAD_BYTES 10u

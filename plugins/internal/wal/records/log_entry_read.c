@@ -1,5 +1,6 @@
 /* This file has the functions of log_entry.h that need neither a store nor plugins. loomctl links
  * it. */
+#include "plugins/common/pack.h"
 #include "plugins/internal/wal/records/log_entry.h"
 
 bool log_entry_cut_notes(struct loom_slice *rest)

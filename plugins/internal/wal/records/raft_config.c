@@ -7,7 +7,7 @@
  *   zero padding to a multiple of 8 */
 #include <string.h>
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/wal/records/raft_config.h"
 
 #define FORMAT 1

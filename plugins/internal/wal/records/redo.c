@@ -12,6 +12,7 @@
 #include "core/store/object.h"
 #include "core/store/types.h"
 #include "core/store/waiter.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/common/metadata.h"
 #include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"

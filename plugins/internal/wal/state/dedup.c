@@ -5,8 +5,8 @@
 
 #include "core/base/hash.h"
 #include "core/base/mem.h"
-#include "core/base/pack.h"
 #include "core/base/random.h"
+#include "plugins/common/pack.h"
 
 #define CHUNK_BYTES (64u << 10)
 #define ENTRY_HEAD 11u

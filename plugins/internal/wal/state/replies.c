@@ -2,8 +2,8 @@
 #include "plugins/internal/wal/state/replies.h"
 
 #include "core/base/mem.h"
-#include "core/base/pack.h"
 #include "plugins/common/array_sort.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/wal/state/request.h"
 
 #define CHUNK_HEAD_BYTES 12u

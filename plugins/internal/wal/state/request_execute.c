@@ -6,11 +6,11 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem_limit.h"
-#include "core/base/pack.h"
 #include "core/base/pause_point.h"
 #include "core/command/execute.h"
 #include "core/command/transaction.h"
 #include "core/store/observer.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/transaction_log.h"
 #include "plugins/internal/wal/state/delivery.h"

@@ -4,9 +4,9 @@
 #include "core/base/blob.h"
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
-#include "core/base/pack.h"
 #include "core/command/arguments.h"
 #include "core/command/transaction.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/wal/records/checkpoint.h"
 
 #define FRAGMENT_HEAD_BYTES 12u

@@ -1,7 +1,7 @@
 /* This file tests the subscriber counts of other nodes with handmade frames. Nothing is sent over a network. */
 #include <criterion/criterion.h>
 
-#include "core/base/pack.h"
+#include "plugins/common/pack.h"
 #include "plugins/internal/pubsub/subscriber_counts.h"
 
 static struct broker broker;

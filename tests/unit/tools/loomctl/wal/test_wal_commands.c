@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "plugins/common/pack.h"
 #include "plugins/internal/cluster/raft/raft.h"
 #include "plugins/internal/common/state_file.h"
 #include "plugins/internal/wal/files/segment.h"
