@@ -53,14 +53,6 @@ size_t bytes_utf8_length(struct loom_slice s);
 /* bytes_equal_secret() compares two slices in a time that depends only on their lengths. */
 bool bytes_equal_secret(struct loom_slice a, struct loom_slice b);
 
-/* bytes_compare_u64() orders uint64_t values for sorting and bsearch(). */
-static inline int bytes_compare_u64(const void *a, const void *b)
-{
-    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-    return (x > y) - (x < y);
-}
-
 /* bytes_nearest() returns the candidate with the smallest edit distance to text, or NULL if none is
  * close. */
 const char *bytes_nearest(const char *text, const char *const *candidates, size_t n);

@@ -37,26 +37,29 @@ static void admit_dry_run(const struct call *call, struct dry_run *dry)
 }
 
 /* admit_measured() is not inlined, so that a small write does not pay for its stack frame. */
-static __attribute__((noinline)) int admit_measured(const struct call *call)
+static __attribute__((noinline)) bool admit_measured(const struct call *call)
 {
     struct dry_run dry;
+    struct unit unit;
 
     dry_run_init(&dry);
+    unit_begin(&unit, call, UNIT_COMMAND, false);
     admit_dry_run(call, &dry);
-    return dry_run_admit(call->store, &dry, call->now_ms);
+    if (unit_end(&unit, call->reply->bytes) != UNIT_RUNS) return false;
+    return dry_run_admit(call->store, &dry, call->now_ms) == 0 || call_failed(call, LOOM_E_NOSPACE);
 }
 
-int admit_call(const struct call *call)
+bool admit_call(const struct call *call)
 {
     const struct pool *pool = store_pool(call->store, call->session->db);
     int64_t large_bytes = LOAD_RELAXED(pool->large_bytes);
 
-    if (large_bytes == INT64_MAX) return 0;
+    if (large_bytes == INT64_MAX) return true;
     /* Even a small addition to a large collection can be a large write if keys must be evicted for
      * it. Commands of data types therefore skip the dry run only while enough memory is free. */
     if (!(call->command->flags & COMMAND_EXPANDS) && admit_argument_bytes(call) <= large_bytes &&
         (!command_is_of_type(call->command) || pool_has_space(pool, large_bytes)))
-        return 0;
+        return true;
     return admit_measured(call);
 }
 

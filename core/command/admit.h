@@ -20,9 +20,8 @@ static inline int64_t admit_argument_bytes(const struct call *call)
 }
 
 /* admit_call() and admit_transaction() call dry_run_admit() if the command or transaction may be a
- * large write. admit_call() returns 0, or LOOM_E_NOSPACE if the write must be refused.
- * admit_transaction() returns false after an error reply, also if its dry run has timed out. */
-int admit_call(const struct call *call);
+ * large write. They return false after an error reply, also if the dry run has timed out. */
+bool admit_call(const struct call *call);
 bool admit_transaction(struct call *exec, const struct transaction *t);
 
 /* admit_despite_shortage() is for a write that may add data while mem_is_short(). It makes space,

@@ -50,6 +50,7 @@ struct command_api_call {
     /* The list of objects that the call has created or is modifying. The call holds a reference to
      * each. */
     struct object *held_objects;
+    struct command_api_exit *exit; /* It is NULL outside command_api_call_run(). */
     struct scratch scratch;
     bool only_peeks; /* If true, loom_value_get() does not count as an access. */
     bool evicts;     /* True for LOOM_CMD_STRINGS: each write evicts keys as needed. */
@@ -119,7 +120,7 @@ static inline void command_api_call_begin(struct command_api_call *api, struct c
 {
     struct loom_call *c = &api->public;
 
-    LOOM_STATIC_ASSERT(sizeof *c == 72, "a new field must be initialized below; a compound literal "
+    LOOM_STATIC_ASSERT(sizeof *c == 80, "a new field must be initialized below; a compound literal "
                                         "is avoided because it zeroes the struct first");
     c->struct_size = sizeof *c;
     c->host = &command_api_host;
@@ -130,10 +131,12 @@ static inline void command_api_call_begin(struct command_api_call *api, struct c
     c->name = call->command->name;
     c->self = set != EPOCH_OWN_SET ? command_api_plugin_self(set) : NULL;
     c->script = NULL;
+    c->work_left_bytes = unit_limits.poll_bytes;
     c->resp3 = call->reply->proto == 3;
     api->reply_start = call->reply->bytes;
     c->epoch = LOAD_RELAXED(command_api_epochs(call)->of[set]);
     api->held_objects = NULL;
+    api->exit = NULL;
     api->scratch = (struct scratch){0};
     api->only_peeks = api->evicts = api->failed = false;
     api->has_written = api->has_view = api->seeded = false;
@@ -148,6 +151,11 @@ bool command_api_reserve(struct call *call, const struct store_key *key, uint64_
 /* command_api_call_set_limits() limits the memory of a command that builds a new value. Call it
  * after command_api_call_begin(). */
 void command_api_call_set_limits(struct command_api_call *api);
+/* command_api_call_run() calls enter(), which runs code of the command set `set`. If the call is
+ * interrupted, the host leaves that code with longjmp(), and the result is false. Bundled code owns
+ * no resources, so that happens at once. A third party gets some time to return by itself. */
+bool command_api_call_run(struct command_api_call *api, uint8_t set,
+                          void (*enter)(struct loom_call *call, void *arg), void *arg);
 void command_api_call_cleanup(struct command_api_call *api);
 /* command_api_call_end() updates the memory accounting of modified objects, and releases the
  * temporary resources of the call. */
@@ -180,14 +188,16 @@ static inline loom_entry *command_api_find(struct command_api_call *api, uint32_
     return api->found = partition_find(command_api_key(api, key), look);
 }
 
+/* command_api_run_def() is an enter() that calls the command's run() function. */
+void command_api_run_def(struct loom_call *call, void *unused);
 /* command_api_enter() calls the command's run() function. A third-party command runs with
  * validation of its host calls. */
 static inline void command_api_enter(struct command_api_call *api)
 {
     const struct command *def = api->call->command;
 
-    if (def->set == EPOCH_OWN_SET) def->api_def->run(&api->public);
-    else command_api_plugin_run(api);
+    if (def->set != EPOCH_OWN_SET) command_api_plugin_run(api);
+    else command_api_call_run(api, EPOCH_OWN_SET, command_api_run_def, NULL);
 }
 
 #endif

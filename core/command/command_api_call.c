@@ -1,5 +1,6 @@
 /* This file implements struct loom_call_host, the functions that a running plugin command calls.
  * loomcache/command.h documents them. */
+#include <setjmp.h>
 #include <string.h>
 
 #include "core/base/blob.h"
@@ -25,6 +26,19 @@
  * memory. A reply therefore references a blob only if it sends at least 1/SHARE_FACTOR of it. The
  * memory that a slow client retains is then at most this factor times its counted output. */
 #define SHARE_FACTOR 4
+#define READ_WORK_BYTES 16384u /* A value may be compressed, or on a disk. */
+/* A third party is left when it has ignored its interruption for this long, and this many times. A
+ * time alone would also count while the thread is not scheduled. */
+#define GRACE_MS 250u
+#define GRACE_POLLS 4u
+
+struct command_api_exit {
+    jmp_buf to;
+    uint8_t set;
+    uint32_t n_polls;
+    uint64_t interrupted_ms;
+    struct blob *built; /* The buffer of a running loom_string_build(), or NULL. */
+};
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
@@ -59,6 +73,7 @@ __attribute__((noinline)) static void reply_large(struct command_api_call *api, 
     loom_entry *e = api->found_key != COMMAND_API_NO_KEY ? api->found : NULL;
     struct blob *blob = e != NULL && !call_is_string(e) ? entry_value(e).blob : NULL;
 
+    api->public.work_left_bytes -= (int64_t)bytes; /* A reply cannot fail, so it does not poll. */
     if (blob != NULL && bytes <= blob->bytes && bytes >= blob->bytes / SHARE_FACTOR &&
         (uintptr_t)at - (uintptr_t)blob_data(blob) <= blob->bytes - bytes)
         reply_blob(api->call->reply, blob, at, bytes);
@@ -232,6 +247,19 @@ bool command_api_holds_object(struct command_api_call *api, uint32_t key)
     return e != NULL && entry_type(e) == ENTRY_TYPE_OBJECT;
 }
 
+/* read_value() opens the value of the key's entry e. It returns a negative code after an error
+ * reply. */
+static inline int read_value(struct command_api_call *api, uint32_t key, loom_entry *e,
+                             struct value_view *ret)
+{
+    if (loom_charge(&api->public, READ_WORK_BYTES)) return LOOM_E_CANCELLED;
+    int rc = value_read(api->call->keys[key].partition, e, ret);
+
+    if (rc != 0) return command_api_failed(api, rc);
+    api->public.work_left_bytes -= (int64_t)ret->bytes;
+    return 0;
+}
+
 static int host_value_get(struct loom_call *c, uint32_t key, const struct loom_type *type,
                           struct loom_value *ret)
 {
@@ -239,7 +267,6 @@ static int host_value_get(struct loom_call *c, uint32_t key, const struct loom_t
     enum store_lookup_mode look =
         api->call->command->flags & COMMAND_WRITE ? STORE_WRITE : STORE_READ;
     loom_entry *e = command_api_find(api, key, api->only_peeks ? STORE_PEEK : look);
-    struct partition *p = api->call->keys[key].partition;
     struct value_view view;
     int rc;
 
@@ -250,7 +277,7 @@ static int host_value_get(struct loom_call *c, uint32_t key, const struct loom_t
         ret->object = object_of(e)->data;
         return 0;
     }
-    if ((rc = value_read(p, e, &view)) != 0) return command_api_failed(api, rc);
+    if ((rc = read_value(api, key, e, &view)) != 0) return rc;
     ret->packed = (struct loom_slice){view.at, view.bytes};
     if (view.unpacked == NULL) return 0;
     char *copy = host_temp_alloc(c, view.bytes);
@@ -496,8 +523,7 @@ static int command_api_string_get(struct loom_call *c, uint32_t key, enum loom_l
     api->has_view = false;
     *ret = (struct loom_slice){NULL, 0};
     if (rc != 0 || e == NULL) return rc;
-    rc = value_read(api->call->keys[key].partition, e, &api->view);
-    if (rc != 0) return command_api_failed(api, rc);
+    if ((rc = read_value(api, key, e, &api->view)) != 0) return rc;
     api->needs_cleanup = api->has_view = true;
     *ret = (struct loom_slice){api->view.at, api->view.bytes};
     return 0;
@@ -519,10 +545,8 @@ __attribute__((noinline)) static bool reply_found(struct command_api_call *api, 
         reply_error(call->reply, LOOM_WRONGTYPE);
         return false;
     }
-    int rc = value_read(call->keys[api->found_key].partition, api->found, &view);
-
     /* The error must be the whole reply, or clients would take it for a value. */
-    if (rc != 0) return command_api_failed(api, rc) == 0;
+    if (read_value(api, api->found_key, api->found, &view) != 0) return false;
     if (from > view.bytes) from = view.bytes;
     if (bytes > view.bytes - from) bytes = view.bytes - from;
     if (view.blob != NULL && bytes > COPY_MAX_BYTES && bytes >= view.bytes / SHARE_FACTOR)
@@ -577,8 +601,10 @@ static int command_api_string_build(struct loom_call *c, uint32_t key, uint64_t 
     if (command_api_is_dry_run(api)) return command_api_put(api, key, &put, expires_ms);
     if ((put.blob = blob_new(bytes)) == NULL) return command_api_failed(api, LOOM_E_NOMEM);
     put.value.data = blob_data(put.blob);
+    if (api->exit != NULL) api->exit->built = put.blob;
     int rc = fill(c, blob_data(put.blob), bytes, arg);
 
+    if (api->exit != NULL) api->exit->built = NULL;
     if (rc == 0) rc = command_api_put(api, key, &put, expires_ms);
     blob_drop(put.blob);
     return rc;
@@ -637,17 +663,55 @@ static bool has_changed_data(const struct command_api_call *api)
 }
 
 /* A command that has changed data is interrupted only inside a unit that will be rolled back. */
-static bool host_interrupted(struct loom_call *c)
+static bool poll_call(struct command_api_call *api)
 {
-    struct command_api_call *api = command_api_of(c);
+    struct loom_call *c = &api->public;
 
     if (c->script != NULL) return c->script->poll(c->script) != 0;
     if (unit_current == NULL) unit_begin(&api->unit, api->call, UNIT_COMMAND, false);
     api->needs_cleanup = true;
-    if (!unit_current->has_savepoint && has_changed_data(api)) return false;
+    if (!unit_current->has_savepoint && has_changed_data(api) && !command_api_is_dry_run(api))
+        return false;
     if (unit_poll() == UNIT_RUNS) return false;
     loom_reply_error(c, "ERR command interrupted"); /* unit_end() writes the real error. */
     return true;
+}
+
+static bool host_interrupted(struct loom_call *c)
+{
+    struct command_api_exit *exit = command_api_of(c)->exit;
+
+    c->work_left_bytes = unit_limits.poll_bytes;
+    if (!poll_call(command_api_of(c))) return false;
+    c->work_left_bytes = -1;
+    if (exit == NULL) return true;
+    if (exit->n_polls++ == 0) exit->interrupted_ms = clock_boot_ms();
+    if (exit->set == EPOCH_OWN_SET ||
+        (exit->n_polls > GRACE_POLLS && clock_boot_ms() >= exit->interrupted_ms + GRACE_MS)) {
+        blob_drop(exit->built);
+        longjmp(exit->to, 1);
+    }
+    return true;
+}
+
+/* The stack protector would slow down every command of a data type, and the frame has no input. */
+__attribute__((no_stack_protector)) bool
+command_api_call_run(struct command_api_call *api, uint8_t set,
+                     void (*enter)(struct loom_call *call, void *arg), void *arg)
+{
+    struct command_api_exit exit;
+
+    exit.set = set, exit.n_polls = 0, exit.built = NULL;
+    api->exit = &exit;
+    if (setjmp(exit.to) != 0) return api->exit = NULL, false;
+    enter(&api->public, arg);
+    return api->exit = NULL, true;
+}
+
+void command_api_run_def(struct loom_call *call, void *unused)
+{
+    (void)unused;
+    command_api_of(call)->call->command->api_def->run(call);
 }
 
 static int64_t host_clock_skew_ms(struct loom_call *c)

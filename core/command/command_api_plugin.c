@@ -424,10 +424,31 @@ struct guard {
 
 static struct guard *guard_of(struct loom_call *c) { return (struct guard *)(uintptr_t)c->host; }
 
+/* is_interrupted() charges one call of the API. The plugin's own work between two calls is unknown,
+ * so every eighth call polls. */
+static bool is_interrupted(struct loom_call *c) { return loom_charge(c, UNIT_POLL_BYTES / 8 + 1); }
+
+static const struct loom_call_host *charge_call(struct loom_call *c)
+{
+    is_interrupted(c);
+    return guard_of(c)->real;
+}
+
+static bool guard_reply_is_full(struct loom_call *c) { return charge_call(c)->reply_is_full(c); }
+static uint64_t guard_random(struct loom_call *c) { return charge_call(c)->random(c); }
+static void *guard_temp_alloc(struct loom_call *c, size_t bytes)
+{
+    return is_interrupted(c) ? NULL : guard_of(c)->real->temp_alloc(c, bytes);
+}
+static int guard_parse_int(struct loom_call *c, struct loom_slice text, int64_t *ret)
+{
+    return is_interrupted(c) ? LOOM_E_CANCELLED : guard_of(c)->real->parse_int(c, text, ret);
+}
+
 static const struct loom_call_host *count_reply(struct loom_call *c, int64_t n_more)
 {
     guard_of(c)->n_missing += n_more - 1;
-    return guard_of(c)->real;
+    return charge_call(c);
 }
 
 static int refuse_call(struct loom_call *c, const char *fault)
@@ -473,7 +494,7 @@ static bool may_touch(struct loom_call *c, uint32_t key, bool writes)
         refuse_call(c, "wrote a key that its definition declares as read-only");
     else if (writes && guard_of(c)->fill != NULL)
         refuse_call(c, "wrote a key inside the fill() callback of loom_string_build()");
-    return guard_of(c)->fault == NULL;
+    return !is_interrupted(c) && guard_of(c)->fault == NULL;
 }
 
 /* may_read() keeps a write that has declined to load its row from acting on a missing key. */
@@ -501,7 +522,7 @@ static bool may_be(struct loom_call *c, const struct loom_type *type, bool as_ob
         refuse_call(c, "wrote a packed value of a type that has never_packed");
     else if (as_object && guard_of(c)->api->evicts)
         refuse_call(c, "used an object although it has LOOM_CMD_STRINGS");
-    return guard_of(c)->fault == NULL;
+    return !is_interrupted(c) && guard_of(c)->fault == NULL;
 }
 
 static int guard_value_get(struct loom_call *c, uint32_t key, const struct loom_type *type,
@@ -573,7 +594,7 @@ static bool guard_block(struct loom_call *c, const struct loom_wait *wait)
 {
     if (!(guard_of(c)->api->call->command->flags & COMMAND_BLOCKS))
         refuse_call(c, "called loom_block() without LOOM_CMD_BLOCKING");
-    return guard_of(c)->fault == NULL && guard_of(c)->real->block(c, wait);
+    return !is_interrupted(c) && guard_of(c)->fault == NULL && guard_of(c)->real->block(c, wait);
 }
 
 static bool may_look(struct loom_call *c, uint32_t key, enum loom_lookup as)
@@ -626,7 +647,7 @@ static int guard_fill(struct loom_call *c, char *at, uint64_t bytes, void *arg)
 {
     int rc = guard_of(c)->fill(c, memset(at, 0, bytes), bytes, arg);
 
-    return guard_of(c)->fault != NULL ? LOOM_E_INVALID : rc;
+    return guard_of(c)->fault != NULL || is_interrupted(c) ? LOOM_E_INVALID : rc;
 }
 static int guard_string_build(struct loom_call *c, uint32_t key, uint64_t bytes,
                               uint64_t expires_ms,
@@ -664,6 +685,10 @@ static void guard_open(struct guard *guard, struct command_api_call *api, bool n
     host->reply_null = guard_null;
     host->reply_begin = guard_begin;
     host->reply_set_len = guard_reply_set_len;
+    host->reply_is_full = guard_reply_is_full;
+    host->random = guard_random;
+    host->temp_alloc = guard_temp_alloc;
+    host->parse_int = guard_parse_int;
     host->value_get = guard_value_get;
     host->key_has_type = guard_key_has_type;
     host->value_set = guard_value_set;
@@ -694,10 +719,15 @@ void command_api_plugin_guard(struct command_api_call *api, uint8_t set, bool ne
     const struct command *command = api->call->command;
     struct plugin_instance *instance = instances[set];
     const struct reply *reply = api->call->reply;
+    struct executor *x = api->call->executor;
     struct guard guard;
+    bool has_returned;
 
     guard_open(&guard, api, needs_reply);
-    SLOW_CALL(enter(&api->public, arg));
+    if (x != NULL) METRIC_ADD(x->n_in_plugin, 1);
+    SLOW_CALL(has_returned = command_api_call_run(api, set, enter, arg));
+    if (x != NULL) METRIC_ADD(x->n_in_plugin, -1u);
+    if (!has_returned) guard.fault = "ignored its interruption, and was left with longjmp()";
     attribution_n_returns++;
     api->public.host = guard.real;
     /* The error is the first line of the reply. Any output after it is discarded. */
@@ -719,16 +749,11 @@ void command_api_plugin_guard(struct command_api_call *api, uint8_t set, bool ne
                      instance->plugin->name, command->name, guard.fault);
 }
 
-static void enter_command(struct loom_call *call, void *api)
-{
-    ((struct command_api_call *)api)->call->command->api_def->run(call);
-}
-
 void command_api_plugin_run(struct command_api_call *api)
 {
     const struct command *command = api->call->command;
 
     if (command_is_active(command, command_api_epochs(api->call)))
-        command_api_plugin_guard(api, command->set, true, enter_command, api);
+        command_api_plugin_guard(api, command->set, true, command_api_run_def, NULL);
     else loom_reply_error(&api->public, COMMAND_TOO_NEW);
 }

@@ -250,7 +250,7 @@ void execute_with_locks(struct call *call, const struct partition_set *set)
     partition_set_unlock(set, call->store);
 }
 
-void execute_call(struct executor *x, struct call *call)
+static void lock_and_run(struct executor *x, struct call *call)
 {
     const struct command *command = call->command;
 
@@ -274,6 +274,20 @@ void execute_call(struct executor *x, struct call *call)
         run_many_keys(x, call);
     }
     if (command->flags & COMMAND_WRITE) store_finish_write(x->store, call->now_ms);
+}
+
+/* Writes, transactions and the command API begin their own units, and only where they need one. */
+void execute_call(struct executor *x, struct call *call)
+{
+    const struct command *def = call->command;
+    const size_t reply_start = call->reply->bytes;
+    const bool is_unit = def->api_def == NULL && !command_runs_script(def) &&
+                         !(def->flags & (COMMAND_FAST | COMMAND_IN_MULTI | COMMAND_WRITE));
+    struct unit unit;
+
+    if (is_unit) unit_begin(&unit, call, UNIT_COMMAND, false);
+    lock_and_run(x, call);
+    if (is_unit) unit_end(&unit, reply_start);
 }
 
 /* ---- checks ---------------------------------------------------------------------------------- */
@@ -464,9 +478,8 @@ __attribute__((no_stack_protector)) static void run_checked(struct executor *x, 
     }
     if ((command->flags & COMMAND_GROWS) && mem_is_short() && !admit_despite_shortage(call)) return;
     if (x->hooks.propose != NULL && deferred(x, call, prepared)) return;
-    if ((command->flags & COMMAND_GROWS) && admit_call(call) != 0) {
-        call_failed(call, LOOM_E_NOSPACE);
-    } else if (prepared->hashed) {
+    if ((command->flags & COMMAND_GROWS) && !admit_call(call)) return;
+    if (prepared->hashed) {
         run_one_key(call, &prepared->key);
         if (command->flags & COMMAND_WRITE) store_finish_write(x->store, call->now_ms);
     } else if (command->flags & COMMAND_BLOCKS) {
@@ -520,9 +533,8 @@ void execute_detached(struct executor *x, struct call *call, struct store_key *k
     bool grows = call->command->flags & COMMAND_GROWS;
 
     if (grows && mem_is_short() && !admit_despite_shortage(call)) return;
-    if (grows && admit_call(call) != 0) {
-        call_failed(call, LOOM_E_NOSPACE);
-    } else if (key == NULL) {
+    if (grows && !admit_call(call)) return;
+    if (key == NULL) {
         execute_call(x, call);
     } else {
         run_one_key(call, key);

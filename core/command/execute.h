@@ -110,7 +110,8 @@ struct executor {
     struct filter_list filters;
     struct store_key *keys; /* A reusable array that executor_keys() grows. */
     uint32_t keys_capacity;
-    uint32_t n_untimed; /* The number of commands executed since apply_ns was measured. */
+    uint32_t n_in_plugin; /* Not 0 while a third-party command runs. Any thread may read it. */
+    uint32_t n_untimed;   /* The number of commands executed since apply_ns was measured. */
     struct script_buffers *script;
     struct error_stats errors;
     /* This text lists the commands with COMMAND_SUBSCRIBED, for the error that a subscribed client

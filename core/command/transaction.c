@@ -251,15 +251,22 @@ bool transaction_run(struct call *exec, struct transaction *t)
 
     /* A read can time out, and the messages before it must then not have been sent. */
     bool holds_messages = (t->flags & COMMAND_PUBLISHES) && (t->flags & COMMAND_READ);
+    /* Commands without data cannot be rolled back, so each gets an error of its own. */
+    bool is_final = !(t->flags & (COMMAND_ROUTED | COMMAND_SCRIPT));
 
     unit_begin(&unit, exec, UNIT_TRANSACTION, (t->flags & COMMAND_WRITE) || holds_messages);
     reply_array(exec->reply, t->n_commands);
-    for (struct queued *q = t->first; q != NULL && unit.stop == UNIT_RUNS; q = q->next) {
-        run_queued(exec, t, q);
+    for (struct queued *q = t->first; q != NULL && (is_final || !unit.stop); q = q->next) {
+        const size_t own_start = exec->reply->bytes;
+
+        if (unit.stop == UNIT_RUNS) run_queued(exec, t, q);
+        if (is_final && unit.stop != UNIT_RUNS) unit_reply_stopped(&unit, own_start, true);
         unit_after_command(q->command);
         if (exec->executor->n_nomem != n_nomem && (t->flags & COMMAND_READ)) unit.stop = UNIT_NOMEM;
     }
-    if (unit_end(&unit, reply_start) == UNIT_RUNS && !exec->reply->failed) return true;
+    if ((unit_end(&unit, is_final ? UNIT_KEEPS_REPLY : reply_start) == UNIT_RUNS || is_final) &&
+        !exec->reply->failed)
+        return true;
     exec->session->db = db;
     return false;
 }
@@ -273,6 +280,7 @@ static void run_deferred(struct call *exec, struct transaction *t, size_t start,
     struct reply *reply = exec->reply, rest = {0};
     struct queued *q = t->first;
     const uint8_t db = exec->session->db;
+    struct unit unit;
 
     while (q != NULL && !is_deferred(t, q)) q = q->next;
     if (q == NULL) return;
@@ -280,6 +288,7 @@ static void run_deferred(struct call *exec, struct transaction *t, size_t start,
     reply_begin(&rest, reply->proto, 0);
     reply_copy(&rest, reply, offset, reply_waiting(reply) - offset);
     reply_rewind(reply, start);
+    unit_begin(&unit, exec, UNIT_COMMAND, false);
     for (; q != NULL; q = q->next) {
         struct call call = queued_call(exec, q);
 
@@ -289,8 +298,12 @@ static void run_deferred(struct call *exec, struct transaction *t, size_t start,
         call.locked = !(t->flags & COMMAND_UNLOCKED) ||
                       !(q->command->flags & (COMMAND_UNLOCKED | COMMAND_OWN_LOCKS));
         STORE_RELAXED(call.session->db, q->db);
-        execute_locked(exec->executor, &call);
+        const size_t own_start = reply->bytes;
+
+        if (unit_poll() == UNIT_RUNS) execute_locked(exec->executor, &call);
+        if (unit.stop != UNIT_RUNS) unit_reply_stopped(&unit, own_start, true);
     }
+    unit_end(&unit, UNIT_KEEPS_REPLY);
     STORE_RELAXED(exec->session->db, db);
     if (rest.failed) reply->failed = rest.failed;
     else reply_move_front(reply, &rest, reply_waiting(&rest));

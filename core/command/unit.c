@@ -19,14 +19,24 @@
 /* This much of a write's reply is allocated first. It also holds any error. */
 #define FIRST_REPLY_BYTES (LOOM_LATE_REPLY_BYTES + REPLY_HEAD_BYTES + 2)
 
-struct unit_limits unit_limits = {.max_logged_bytes = EFFECTS_BYTES_MAX - (64u << 20)};
+struct unit_limits unit_limits = {.max_logged_bytes = EFFECTS_BYTES_MAX - (64u << 20),
+                                  .poll_bytes = UNIT_POLL_BYTES};
 _Thread_local struct unit *unit_current;
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct slow_unit *slow_units;
 static uint64_t last_id;
 
-static struct unit *outermost(struct unit *u) { return u->outer != NULL ? u->outer : u; }
+static struct unit *outermost(struct unit *u)
+{
+    while (u->outer != NULL) u = u->outer;
+    return u;
+}
+
+static void start_clock(struct unit *root)
+{
+    if (root->polled_ms == 0) root->polled_ms = (root->slow.since_ms = clock_boot_ms()) + 1;
+}
 
 static bool can_stop(const struct unit *u)
 {
@@ -35,8 +45,8 @@ static bool can_stop(const struct unit *u)
 
 /* ---- the list of slow units ------------------------------------------------------------------ */
 
-/* show_unit() makes the list describe u. It returns true if u has been killed. */
-static bool show_unit(struct unit *u)
+/* show_unit() makes the list describe u. */
+static void show_unit(struct unit *u)
 {
     struct slow_unit *slow = &outermost(u)->slow, **at = &slow_units;
 
@@ -47,12 +57,10 @@ static bool show_unit(struct unit *u)
     }
     if (slow->call != u->call) slow->id = ++last_id;
     slow->can_stop = can_stop(u);
-    bool is_killed = slow->is_killed &= slow->call == u->call && slow->can_stop;
-
+    slow->is_killed &= slow->call == u->call && slow->can_stop;
     slow->call = u->call;
     slow->kind = u->kind;
     pthread_mutex_unlock(&lock);
-    return is_killed;
 }
 
 static void hide_unit(struct slow_unit *slow)
@@ -98,9 +106,10 @@ const char *unit_busy_error(const struct partition *p)
 
 /* ---- polling --------------------------------------------------------------------------------- */
 
-static void log_timeout(const struct unit *u, uint64_t ms, const char *outcome)
+static void log_timeout(struct unit *u, const char *outcome)
 {
     const struct call *call = u->call;
+    uint64_t ms = clock_boot_ms() - outermost(u)->slow.since_ms;
 
     LOG_WARN("command",
              "command exceeded server.command_timeout: %s of client %" PRIu64 " at node %" PRIu64
@@ -115,29 +124,49 @@ void unit_exit_stuck(const char *message)
     _exit(STUCK_EXIT);
 }
 
+bool unit_must_stop(void)
+{
+    struct unit *u = unit_current;
+    const struct slow_unit *slow = &outermost(u)->slow;
+    uint64_t timeout_ms = LOAD_RELAXED(unit_limits.timeout_ms);
+
+    if (u->stop != UNIT_RUNS || !can_stop(u)) return u->stop != UNIT_RUNS;
+    if (slow->call == u->call && LOAD_RELAXED(slow->is_killed)) u->stop = UNIT_KILLED;
+    else if (timeout_ms != 0 && clock_boot_ms() - slow->since_ms >= timeout_ms)
+        u->stop = UNIT_TIMED_OUT;
+    attribution_n_returns++; /* The watchdog leaves a plugin alone that can be interrupted. */
+    return u->stop != UNIT_RUNS;
+}
+
 enum unit_stop unit_poll(void)
 {
     struct unit *u = unit_current, *root = outermost(u);
     uint64_t now_ms = clock_boot_ms(), timeout_ms = LOAD_RELAXED(unit_limits.timeout_ms);
 
+    start_clock(root);
     if (u->stop != UNIT_RUNS || now_ms <= root->polled_ms) return u->stop;
-    uint64_t ms = now_ms - root->slow.since_ms;
-
     root->polled_ms = now_ms;
-    if (show_unit(u)) return u->stop = UNIT_KILLED;
-    if (timeout_ms != 0 && ms >= timeout_ms && can_stop(u)) {
-        log_timeout(u, ms, "It is interrupted");
-        return u->stop = UNIT_TIMED_OUT;
-    }
-    if (timeout_ms != 0 && ms >= 2 * timeout_ms + HANDOVER_MS && effects_are_logged()) {
-        log_timeout(u, ms, "It cannot be rolled back");
+    show_unit(u);
+    if (unit_must_stop()) return u->stop;
+    if (timeout_ms != 0 && now_ms - root->slow.since_ms >= 2 * timeout_ms + HANDOVER_MS &&
+        !can_stop(u) && effects_are_logged()) {
+        log_timeout(u, "It cannot be rolled back");
         unit_exit_stuck("command does not return: it has run for twice server.command_timeout. "
                         "Restart the node");
     }
-    attribution_n_returns++; /* The watchdog leaves a plugin alone that can be interrupted. */
+    attribution_n_returns++;
     stall_expect();
     stall_report_progress();
     return UNIT_RUNS;
+}
+
+bool unit_charge(uint64_t bytes)
+{
+    struct unit *u = unit_current;
+
+    if (u == NULL || (u->work_left_bytes -= (int64_t)bytes) >= 0) return false;
+    u->work_left_bytes = unit_poll() == UNIT_RUNS ? unit_limits.poll_bytes : -1;
+    return u->stop != UNIT_RUNS;
 }
 
 /* is_too_large() returns true if u must stop. */
@@ -174,10 +203,7 @@ void unit_begin(struct unit *u, const struct call *call, enum unit_kind kind, bo
     if (writes) effects_begin(&u->savepoint, &call->executor->effects, call->store);
     if (u->savepoint.is_outermost) effects_current->command = &u->savepoint.position;
     if (u->outer != NULL && kind == UNIT_COMMAND) return;
-    if (u->outer == NULL) {
-        u->slow.since_ms = clock_boot_ms();
-        u->polled_ms = u->slow.since_ms + 1;
-    }
+    if (kind != UNIT_COMMAND) start_clock(outermost(u));
     unit_current = u;
 }
 
@@ -246,7 +272,7 @@ enum unit_stop unit_end(struct unit *u, size_t reply_start)
 
     if (unit_current != u) u->stop = outer->stop;
     if (u->stop == UNIT_RUNS && u->has_savepoint) check_outcome(u, reply_start);
-    if (u->stop != UNIT_RUNS)
+    if (u->stop != UNIT_RUNS && reply_start != UNIT_KEEPS_REPLY)
         unit_reply_stopped(u, reply_start, !u->has_savepoint || effects_roll_back(&u->savepoint));
     else if (u->has_savepoint && outer != NULL && outer->has_savepoint)
         effects_merge_undo(&u->savepoint, &outer->savepoint);
@@ -254,6 +280,7 @@ enum unit_stop unit_end(struct unit *u, size_t reply_start)
     if (unit_current != u) return u->stop;
     unit_current = outer;
     if (outer == NULL) {
+        if (u->stop == UNIT_TIMED_OUT) log_timeout(u, "It was interrupted");
         if (u->slow.call != NULL) hide_unit(&u->slow);
         return u->stop;
     }

@@ -1,6 +1,10 @@
-/* A unit is a piece of work that is atomic and may take long: a script, a transaction, or a command
- * that loops over many keys or elements. This header enforces server.command_timeout and
- * server.transaction_max on units, and lets other threads see and kill the slow ones.
+/* A unit is a piece of work that is atomic and may take long: a script, a transaction, or a
+ * command. This header enforces server.command_timeout and server.transaction_max on units, and
+ * lets other threads see and kill the slow ones.
+ *
+ * Commands do not poll by themselves. The primitives that they share charge their work, and poll
+ * for each UNIT_POLL_BYTES: the command API, collections, glob patterns and sorting. Rollbacks and
+ * committed entries run in no command, so nothing interrupts them.
  *
  * A unit polls for a reason to stop. A unit that writes has a savepoint, and is rolled back if it
  * stops or runs out of memory (effects.h). It is not told to stop once the system has failed to
@@ -15,6 +19,9 @@
 #include "core/command/command.h"
 #include "core/store/effects.h"
 
+#define UNIT_POLL_BYTES (1 << 20)
+#define UNIT_KEEPS_REPLY SIZE_MAX
+
 enum unit_kind { UNIT_COMMAND, UNIT_TRANSACTION, UNIT_SCRIPT, UNIT_FUNCTION };
 /* After UNIT_MOVED, the unit runs again elsewhere or with more locks, and its reply is replaced. */
 enum unit_stop { UNIT_RUNS, UNIT_KILLED, UNIT_TIMED_OUT, UNIT_TOO_LARGE, UNIT_NOMEM, UNIT_MOVED };
@@ -26,6 +33,7 @@ extern struct unit_limits {
     /* This limit is never 0, and only tests change it. It is below EFFECTS_BYTES_MAX, so that the
      * evictions and the reply still fit in the log entry. */
     uint64_t max_logged_bytes;
+    int64_t poll_bytes; /* It is UNIT_POLL_BYTES. Only tests change it. */
 } unit_limits;
 
 /* unit_log_is_full() returns true if the last command has recorded more than the log can take. */
@@ -52,6 +60,7 @@ struct unit {
     bool has_savepoint, has_filled_log;
     bool had_failed_reply; /* True if the reply had failed before the unit began. */
     uint32_t n_commands;
+    int64_t work_left_bytes;
     struct effects_savepoint savepoint;
     /* Only the outermost unit uses these members. */
     uint64_t polled_ms;
@@ -68,10 +77,12 @@ void unit_run_write(struct call *call);
 
 /* unit_begin() starts a unit. If `writes` is true, it takes a savepoint, and the caller must hold
  * the locks of all partitions that the unit may change until unit_end(). A UNIT_COMMAND inside
- * another unit polls and stops as a part of that unit. */
+ * another unit polls and stops as a part of that unit. Otherwise its time counts from its first
+ * poll, and so without the wait for its locks. */
 void unit_begin(struct unit *u, const struct call *call, enum unit_kind kind, bool writes);
 /* unit_end() rolls the unit back if u->stop is set, or if its records or its reply did not fit. It
- * then replaces the reply from the offset reply_start with the error. It returns u->stop. */
+ * then replaces the reply from the offset reply_start with the error, unless that is
+ * UNIT_KEEPS_REPLY. It returns u->stop. */
 enum unit_stop unit_end(struct unit *u, size_t reply_start);
 void unit_reply_stopped(const struct unit *u, size_t reply_start, bool is_undone);
 
@@ -79,6 +90,11 @@ void unit_reply_stopped(const struct unit *u, size_t reply_start, bool is_undone
  * milliseconds. It may run the thread's stall callback (stall.h).
  * Cost: reading the clock, and a lock once per millisecond. */
 enum unit_stop unit_poll(void);
+/* unit_must_stop() is the part of unit_poll() that is async-signal-safe. */
+bool unit_must_stop(void);
+/* unit_charge() is loom_charge() for a command of an internal plugin. If it returns true, the
+ * command must return without a further effect. Outside a unit it returns false. */
+bool unit_charge(uint64_t bytes);
 /* unit_after_command() is for a script or a transaction that has run the command `def`. It checks
  * the size of the changes, and polls unless the command was fast. */
 enum unit_stop unit_after_command(const struct command *def);

@@ -178,24 +178,9 @@ static inline void reply_map(struct reply *reply, uint64_t n)
     if (reply->proto == 3) reply_head_only(reply, '%', n);
     else reply_head_only(reply, '*', 2 * n);
 }
-/* reply_pair_text() and reply_pair_int() write one name and value of a map. */
-static inline void reply_pair_text(struct reply *reply, const char *name, const char *text)
-{
-    reply_text(reply, name);
-    reply_text(reply, text);
-}
-static inline void reply_pair_int(struct reply *reply, const char *name, int64_t value)
-{
-    reply_text(reply, name);
-    reply_int(reply, value);
-}
 static inline void reply_set(struct reply *reply, uint64_t n)
 {
     reply_head_only(reply, reply->proto == 3 ? '~' : '*', n);
-}
-static inline void reply_push(struct reply *reply, uint64_t n)
-{
-    reply_head_only(reply, reply->proto == 3 ? '>' : '*', n);
 }
 static inline void reply_bool(struct reply *reply, bool value)
 {

@@ -27,14 +27,6 @@ static inline bool reply_token_is_valid(struct reply_token token)
     return token.type > TOKEN_MALFORMED;
 }
 
-/* reply_token_text() returns the text without the prefix of a verbatim string, such as "txt:". */
-static inline struct loom_slice reply_token_text(struct reply_token token)
-{
-    size_t prefix = token.type == '=' && token.text.len >= 4 ? 4 : 0;
-
-    return slice_of(token.text.data + prefix, token.text.len - prefix);
-}
-
 /* reply_token_parse() completes a token from its type and the rest of its first line. */
 static inline bool reply_token_parse(struct reply_token *token)
 {
@@ -106,19 +98,6 @@ static inline struct reply_token reply_read(struct loom_slice *input)
     }
     *input = rest;
     return token;
-}
-
-/* reply_skip() removes n values, including their elements. It stops early at an incomplete or
- * malformed token. It returns the number of values that remain to be removed. */
-static inline uint64_t reply_skip(struct loom_slice *input, uint64_t n)
-{
-    while (n > 0) {
-        struct reply_token token = reply_read(input);
-
-        if (!reply_token_is_valid(token)) break;
-        n = n - 1 + token.n_elements;
-    }
-    return n;
 }
 
 #endif

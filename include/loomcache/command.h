@@ -402,6 +402,7 @@ struct loom_call {
     /* The script interface (script.h) for a command with LOOM_CMD_SCRIPT and for a language. It is
      * NULL for other calls. */
     struct loom_script *script;
+    int64_t work_left_bytes; /* Only loom_charge() and the host use this field. */
     /* --- 1.0 --- */
 };
 
@@ -969,13 +970,28 @@ static inline bool loom_block(struct loom_call *call, const struct loom_wait *wa
 }
 
 /* loom_interrupted() returns true if the command must return now, because it has exceeded
- * server.command_timeout or its script was killed. The error reply has then been written. A loop
- * that may take long should call it about once per millisecond, before the first write: after a
- * write it returns true only where the host can roll the command back.
+ * server.command_timeout or its script was killed. The error reply has then been written, and the
+ * host rolls the command back. A single change (no_undo_argc) is never interrupted after its write.
+ *
+ * The host makes this check by itself when a command uses a key, writes a reply, or calls
+ * loom_reply_is_full(), loom_temp_alloc(), loom_parse_int() or loom_random(). After an
+ * interruption, every function that uses a key fails. Only a loop that calls none of these
+ * functions needs this one, or loom_charge().
+ *
+ * If an interrupted command still calls the API 250 ms later, the host leaves it with longjmp(). A
+ * command that holds a lock or its own memory must therefore return when a function fails, or when
+ * loom_reply_is_full().
  * Cost: about as much as reading the clock. */
 static inline bool loom_interrupted(struct loom_call *call)
 {
     return call->host->interrupted(call);
+}
+
+/* loom_charge() is loom_interrupted() for an inner loop. It counts work that takes about as long as
+ * comparing `bytes` bytes, and makes the check once for each MiB. Cost: a subtraction. */
+static inline bool loom_charge(struct loom_call *call, uint64_t bytes)
+{
+    return (call->work_left_bytes -= (int64_t)bytes) < 0 && loom_interrupted(call);
 }
 
 /* loom_clock_skew_ms() returns the clock of call->now_ms minus the system clock, in milliseconds

@@ -11,11 +11,13 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 #include <string.h>
 
 #define ARRAY_INLINE static inline __attribute__((always_inline))
 #define ARRAY_INSERTION_MAX 8u
 #define ARRAY_NINTHER_MIN 64u
+#define ARRAY_ITEM_WORK_BYTES 256u
 
 /* One of the two comparators is NULL. */
 struct array_order {
@@ -23,6 +25,10 @@ struct array_order {
     int (*compare)(const void *a, const void *b);
     int (*compare_with)(const void *a, const void *b, void *arg);
     void *arg;
+    /* If not NULL, this function is charged before each pass, as loom_charge() is. If it returns
+     * true, the sort ends with some permutation of the array. */
+    bool (*charge)(void *arg, uint64_t bytes);
+    void *charge_arg;
 };
 
 struct array_range {
@@ -34,6 +40,11 @@ struct array_range {
 ARRAY_INLINE bool array_precedes(struct array_order o, const char *a, const char *b)
 {
     return (o.compare != NULL ? o.compare(a, b) : o.compare_with(a, b, o.arg)) < 0;
+}
+
+ARRAY_INLINE bool array_is_interrupted(struct array_order o, size_t n_items)
+{
+    return o.charge != NULL && o.charge(o.charge_arg, n_items * ARRAY_ITEM_WORK_BYTES);
 }
 
 ARRAY_INLINE void array_swap(struct array_order o, char *a, char *b)
@@ -64,7 +75,7 @@ ARRAY_INLINE void array_heap_sort(struct array_order o, char *first, size_t n)
     const size_t size = o.item_bytes;
 
     /* The first n / 2 rounds build the heap, and each later round removes its largest item. */
-    for (size_t root = n / 2; root > 0 || n > 1;) {
+    for (size_t root = n / 2; (root > 0 || n > 1) && !array_is_interrupted(o, 32);) {
         if (root > 0) root--;
         else array_swap(o, first, first + --n * size);
         for (size_t i = root, child; (child = 2 * i + 1) < n; i = child) {
@@ -135,6 +146,8 @@ ARRAY_INLINE void array_introsort(struct array_order o, char *first, size_t n)
 
         if (r.n <= ARRAY_INSERTION_MAX) {
             array_insertion_sort(o, r.first, r.n);
+        } else if (array_is_interrupted(o, r.n)) {
+            return;
         } else if (r.n_splits_left == 0) {
             array_heap_sort(o, r.first, r.n); /* A client can choose items that defeat any pivot. */
         } else if (!array_is_sorted(o, r.first, r.n)) {
@@ -149,19 +162,28 @@ ARRAY_INLINE void array_introsort(struct array_order o, char *first, size_t n)
     }
 }
 
+/* array_compare_u64() orders uint64_t values for sorting and bsearch(). */
+static inline int array_compare_u64(const void *a, const void *b)
+{
+    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+
+    return (x > y) - (x < y);
+}
+
 /* array_sort() has the parameters of qsort(), and array_sort_with() has those of qsort_r(). `items`
  * may be NULL if n is 0. */
 ARRAY_INLINE void array_sort(void *items, size_t n, size_t item_bytes,
                              int (*compare)(const void *a, const void *b))
 {
-    array_introsort((struct array_order){item_bytes, compare, NULL, NULL}, items, n);
+    array_introsort((struct array_order){item_bytes, .compare = compare}, items, n);
 }
 
 ARRAY_INLINE void array_sort_with(void *items, size_t n, size_t item_bytes,
                                   int (*compare)(const void *a, const void *b, void *arg),
                                   void *arg)
 {
-    array_introsort((struct array_order){item_bytes, NULL, compare, arg}, items, n);
+    array_introsort((struct array_order){item_bytes, .compare_with = compare, .arg = arg}, items,
+                    n);
 }
 
 #endif

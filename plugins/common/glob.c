@@ -10,11 +10,18 @@
 
 enum { TOKEN_AFTER_STAR = 1 << 0, TOKEN_LITERAL = 1 << 1 };
 
+#define MATCH_WORK_BYTES 64u
+#define CHARGE_AT_BYTES 65536u /* Smaller amounts of work are added up first. */
+
 struct glob {
     /* n_words is the length of a bit mask that has one bit per token. */
     size_t n_tokens, n_words;
     size_t n_head, n_tail; /* Number of tokens before the first star and after the last star. */
-    bool has_star, too_long;
+    bool has_star, never_matches; /* The latter is true if it is too long, or was interrupted. */
+    size_t n_search_words;        /* The most steps for one byte of the text between two stars. */
+    bool (*charge)(void *arg, uint64_t bytes);
+    void *charge_arg;
+    uint64_t uncharged_bytes;
     uint64_t *state;  /* One mask, which is the state of glob_shift_and(). */
     char *literals;   /* For each token with TOKEN_LITERAL, its byte. */
     uint8_t *flags;   /* Flags of each token, plus one element for the end. */
@@ -106,6 +113,16 @@ static void glob_invert(struct glob *glob)
     }
 }
 
+/* glob_end_segment() is called for each star. The tokens since the last star must be searched. */
+static void glob_end_segment(struct glob *glob)
+{
+    size_t n_words = glob->n_tail > 0 ? glob->n_tail / 64 + 2 : 0;
+
+    if (n_words > glob->n_search_words) glob->n_search_words = n_words;
+    glob->has_star = true;
+    glob->n_tail = 0;
+}
+
 static size_t glob_max_tokens(struct loom_slice pattern, size_t text_max_bytes)
 {
     return pattern.len < text_max_bytes ? pattern.len : text_max_bytes;
@@ -134,14 +151,14 @@ struct glob *glob_compile_into(void *zeroed, struct loom_slice pattern, size_t t
     glob->state = glob->masks + 256 * n_words;
     glob->literals = (char *)(glob->state + n_words);
     glob->flags = (uint8_t *)glob->literals + max_tokens;
-    for (const char *at = pattern.data, *end = at + pattern.len; at < end && !glob->too_long;) {
+    for (const char *at = pattern.data, *end = at + pattern.len;
+         at < end && !glob->never_matches;) {
         if (*at == '*') {
             glob->flags[glob->n_tokens] |= TOKEN_AFTER_STAR;
-            glob->has_star = true;
-            glob->n_tail = 0;
+            glob_end_segment(glob);
             at++;
         } else if (glob->n_tokens == max_tokens) {
-            glob->too_long = true;
+            glob->never_matches = true;
         } else {
             at = glob_add_token(glob, at, end, nocase);
             if (glob->has_star) glob->n_tail++;
@@ -154,6 +171,28 @@ struct glob *glob_compile_into(void *zeroed, struct loom_slice pattern, size_t t
 }
 
 /* ---- matching -------------------------------------------------------------------------------- */
+
+void glob_set_charge(struct glob *glob, bool (*charge)(void *arg, uint64_t bytes), void *arg)
+{
+    glob->charge = charge;
+    glob->charge_arg = arg;
+}
+
+uint64_t glob_cost(const struct glob *glob, size_t text_bytes)
+{
+    if (text_bytes < glob->n_tokens) return MATCH_WORK_BYTES;
+    return MATCH_WORK_BYTES + glob->n_tokens + (uint64_t)text_bytes * glob->n_search_words;
+}
+
+/* glob_is_interrupted() charges work before it is done. */
+static inline bool glob_is_interrupted(struct glob *glob, uint64_t bytes)
+{
+    if ((glob->uncharged_bytes += bytes) < CHARGE_AT_BYTES) return false;
+    if (glob->charge != NULL && glob->charge(glob->charge_arg, glob->uncharged_bytes))
+        glob->never_matches = true;
+    glob->uncharged_bytes = 0;
+    return glob->never_matches;
+}
 
 static const uint64_t *glob_mask(const struct glob *glob, char byte)
 {
@@ -178,6 +217,8 @@ static const char *glob_shift_and(struct glob *glob, size_t first, size_t last, 
 
     memset(&state[first / 64], 0, (last / 64 - first / 64 + 1) * sizeof *state);
     while (at < end) {
+        if ((uintptr_t)at % 64 == 0 && glob_is_interrupted(glob, 256 + 4 * (last - first)))
+            return NULL;
         const uint64_t *mask = glob_mask(glob, *at++);
         uint64_t carry = UINT64_C(1) << first % 64;
 
@@ -196,7 +237,9 @@ bool glob_match(struct glob *glob, struct loom_slice text)
 {
     size_t tail = glob->n_tokens - glob->n_tail;
 
-    if (glob->too_long || text.len < glob->n_tokens) return false;
+    if (glob->never_matches || glob_is_interrupted(glob, MATCH_WORK_BYTES + text.len) ||
+        text.len < glob->n_tokens)
+        return false;
     if (!glob->has_star && text.len != glob->n_tokens) return false;
     if (glob->n_tokens == 0) return true;
     const char *at = text.data + glob->n_head, *end = text.data + text.len - glob->n_tail;

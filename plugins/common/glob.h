@@ -4,7 +4,8 @@
  * Both patterns and texts come from clients, so no combination of them may be slow. Compiling is
  * linear in the length of the pattern, and matching is linear in the length of the text. Only a
  * segment between two stars that contains ? or a character class costs more: one step per text byte
- * for every 64 tokens in the segment. */
+ * for every 64 tokens in the segment. A match in a command charges that work, and can therefore be
+ * interrupted. */
 #ifndef PLUGINS_COMMON_GLOB_H
 #define PLUGINS_COMMON_GLOB_H
 
@@ -14,15 +15,22 @@ struct glob;
 
 /* glob_compile() compiles a pattern for texts of at most text_max_bytes. That limit bounds the
  * memory, which is 35 bytes per token. The result does not reference the pattern. nocase applies
- * only to ASCII. It returns NULL if memory is exhausted. */
+ * only to ASCII. It returns NULL if memory is exhausted. Matches are charged to the running command
+ * with unit_charge(). */
 struct glob *glob_compile(struct loom_slice pattern, size_t text_max_bytes, bool nocase);
 /* glob_compile_into() compiles into glob_bytes() zeroed bytes, aligned to 8, that the caller owns.
  * Do not pass the result to glob_free(). */
 size_t glob_bytes(struct loom_slice pattern, size_t text_max_bytes);
 struct glob *glob_compile_into(void *zeroed, struct loom_slice pattern, size_t text_max_bytes,
                                bool nocase);
-/* glob_match() returns true if the pattern matches the whole text. Only one thread at a time may
- * use a glob, because it holds the search state. */
+/* glob_set_charge() sets the function that is charged for matches, as loom_charge() is. With NULL,
+ * no match is interrupted. */
+void glob_set_charge(struct glob *glob, bool (*charge)(void *arg, uint64_t bytes), void *arg);
+/* glob_cost() returns about the most nanoseconds that a match of such a text can take. */
+uint64_t glob_cost(const struct glob *glob, size_t text_bytes);
+/* glob_match() returns true if the pattern matches the whole text. After an interruption, it always
+ * returns false at once. Only one thread at a time may use a glob, because it holds the search
+ * state. */
 bool glob_match(struct glob *glob, struct loom_slice text);
 /* glob_match_once() matches without compiling or allocating. Its worst case is the product of the
  * two lengths, so use it only for short patterns that do not come from a client. */

@@ -9,6 +9,7 @@
 #include "core/protocol/inline.h"
 #include "core/protocol/reply_reader.h"
 #include "plugins/internal/common/http.h"
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/console/emit.h"
 #include "plugins/internal/console/form.h"
 #include "plugins/internal/console/origin.h"

@@ -12,6 +12,7 @@
 #include "core/plugin/registry.h"
 #include "core/protocol/reply_reader.h"
 #include "core/store/types.h"
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/keyspace/keyspace.h"
 #include "plugins/internal/scripting/script.h"
 #include "tests/kit/commands_kit.h"

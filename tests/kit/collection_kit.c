@@ -289,7 +289,8 @@ void fake_call_init(struct fake_call *f)
                                                .key_delete = fake_remove,
                                                .temp_alloc = fake_scratch};
 
-    *f = (struct fake_call){.call = {.struct_size = sizeof f->call, .host = &host, .n_keys = 1}};
+    *f = (struct fake_call){
+        .call = {.struct_size = sizeof f->call, .host = &host, .n_keys = 1, .work_left_bytes = INT64_MAX}};
 }
 
 void fake_call_return(struct fake_call *f)

@@ -179,7 +179,7 @@ static int combine(struct loom_call *call, char *into, uint64_t bytes, void *arg
     const struct bitop *bitop = arg;
 
     for (uint32_t i = call->n_keys - 1; i >= 1; i--) {
-        if (i + 2 < call->n_keys && loom_interrupted(call)) return LOOM_E_CANCELLED;
+        if (loom_charge(call, bytes)) return LOOM_E_CANCELLED;
         enum bits_operation operation = i == 1 ? bitop->first : bitop->others;
         struct loom_slice value;
         int rc = loom_string_get(call, i, LOOM_LOOKUP_NOTOUCH, &value);
@@ -204,7 +204,6 @@ static int tally(struct loom_call *call, char *into, uint64_t bytes, void *arg)
     memset(into, 0, bytes);
     memset(ever, 0, bytes);
     for (uint32_t i = 1; i < call->n_keys; i++) {
-        if (i > 2 && loom_interrupted(call)) return LOOM_E_CANCELLED;
         struct loom_slice value;
         int rc = loom_string_get(call, i, LOOM_LOOKUP_NOTOUCH, &value);
 

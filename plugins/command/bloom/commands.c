@@ -14,7 +14,7 @@
 #define DEFAULT_ERROR_RATE 0.01
 #define DEFAULT_EXPANSION 2
 #define SCAN_BYTES (1u << 20)
-#define POLL_ITEMS 1024u
+#define ITEM_WORK_BYTES 2048u
 
 /* ---- arguments ------------------------------------------------------------------------------- */
 
@@ -142,7 +142,7 @@ static void run_bf_reserve(struct loom_call *c)
 
 static bool bf_must_stop(struct loom_call *c, uint32_t arg)
 {
-    return arg % POLL_ITEMS == 0 && loom_interrupted(c);
+    return loom_charge(c, ITEM_WORK_BYTES + c->argv[arg].len);
 }
 
 /* bf_reserve_growth() reserves the layers that the items from argument `first` on will need. */

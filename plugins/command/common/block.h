@@ -193,12 +193,10 @@ BLOCK_INLINE struct external_element *block_external(const struct block *b, uint
     return external;
 }
 
-/* block_read() decodes the element at index, which starts at `offset` in the body. It returns the
- * element's block_size(). */
-BLOCK_INLINE uint32_t block_read(const struct block *b, uint32_t index, uint32_t offset,
-                                 struct element *ret)
+/* block_decode() is block_read() for an element whose lengths have been read. */
+BLOCK_INLINE uint32_t block_decode(const struct block *b, uint32_t index, uint32_t offset,
+                                   struct block_lengths lengths, struct element *ret)
 {
-    struct block_lengths lengths = block_lengths(b, index);
     uint32_t size = lengths.name + lengths.value;
     const char *at = b->body + offset;
 
@@ -213,6 +211,14 @@ BLOCK_INLINE uint32_t block_read(const struct block *b, uint32_t index, uint32_t
     ret->name = (struct loom_slice){at, lengths.name};
     ret->value = (struct loom_slice){at + lengths.name, lengths.value};
     return size;
+}
+
+/* block_read() decodes the element at index, which starts at `offset` in the body. It returns the
+ * element's block_size(). */
+BLOCK_INLINE uint32_t block_read(const struct block *b, uint32_t index, uint32_t offset,
+                                 struct element *ret)
+{
+    return block_decode(b, index, offset, block_lengths(b, index), ret);
 }
 
 BLOCK_INLINE size_t item_size(const struct item *item)

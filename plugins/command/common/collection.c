@@ -14,6 +14,7 @@
 #define MANY_ELEMENTS 8192
 /* The inverse of a larger removal is a shared copy of the trees instead of a list of edits. */
 #define MANY_BYTES (1u << 20)
+#define LOOKUP_WORK_BYTES 1024u
 
 uint64_t collection_hash(struct loom_slice name) { return XXH3_64bits(name.data, name.len) >> 32; }
 
@@ -153,11 +154,21 @@ BLOCK_INLINE struct tree *begin(struct collection *c, unsigned sequence, struct 
     return NULL;
 }
 
+/* charge_packed() need not look at the element, which is short. */
+BLOCK_INLINE void charge_packed(const struct collection *c)
+{
+    if (c->call != NULL) loom_charge(c->call, LOOKUP_WORK_BYTES);
+}
+
 bool collection_seek(struct collection *c, unsigned sequence, uint64_t rank, struct cursor *ret)
 {
     struct tree *tree = begin(c, sequence, ret);
 
-    if (tree != NULL) return tree_seek(tree, rank, ret);
+    if (tree != NULL) {
+        tree_seek(tree, rank, ret);
+        return cursor_charge(ret, LOOKUP_WORK_BYTES);
+    }
+    charge_packed(c);
     ret->rank = ret->index = rank < ret->block.count ? (uint32_t)rank : ret->block.count;
     ret->offset = block_offset(&ret->block, ret->index);
     return cursor_load(ret);
@@ -170,7 +181,9 @@ bool collection_find(struct collection *c, unsigned sequence, uint64_t order,
 
     if (tree != NULL) {
         tree_find(tree, order, name, ret);
+        cursor_charge(ret, LOOKUP_WORK_BYTES + name.len);
     } else {
+        charge_packed(c);
         ret->rank = ret->index = block_find(&ret->block, order, name, &ret->offset);
         cursor_load(ret);
     }
@@ -185,10 +198,11 @@ bool collection_search(struct collection *c, unsigned sequence, struct loom_slic
     uint32_t index = 0, offset = 0;
 
     if (tree != NULL) {
-        tree_seek(tree, 0, ret);
+        collection_seek(c, sequence, 0, ret);
         while (ret->valid && !loom_slice_equal(ret->element.name, name)) cursor_next(ret);
         return ret->valid;
     }
+    charge_packed(c);
     for (; index < block->count; index++) {
         struct block_lengths lengths = block_lengths(block, index);
         const char *at = block->body + offset;

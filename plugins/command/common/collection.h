@@ -17,7 +17,11 @@
  * 0, or a negative LOOM_E_* code after sending an error reply. A modification invalidates all spans
  * into the collection, and all cursors except the cursor that was used for it. In the tree form,
  * only the first modification affects the other sequences, and cursor_prepare_removal() makes their
- * cursors valid again. Data to be inserted must not point into the same collection. */
+ * cursors valid again. Data to be inserted must not point into the same collection.
+ *
+ * In a command, the functions that position a cursor charge their work (loom_charge()). When the
+ * command is interrupted, they do not return: the host leaves the command with longjmp(), and rolls
+ * it back. A command must therefore own no resources, and need not poll by itself. */
 #ifndef PLUGINS_COMMAND_COMMON_COLLECTION_H
 #define PLUGINS_COMMAND_COMMON_COLLECTION_H
 
@@ -110,6 +114,17 @@ int collection_unpack(struct collection *c);
  * each element's order to the collection_hash() of its name, and sorts the elements. */
 int collection_unpack_hashed(struct collection *c, unsigned sequence);
 
+/* cursor_charge() charges `bytes` for a move of the cursor, and also the element that the command
+ * is about to use. It returns cursor->valid. */
+static inline bool cursor_charge(const struct cursor *cursor, uint64_t bytes)
+{
+    struct loom_call *call = cursor->collection->call;
+
+    if (cursor->valid) bytes += cursor->element.name.len + cursor->element.value.len;
+    if (call != NULL) loom_charge(call, bytes);
+    return cursor->valid;
+}
+
 /* collection_seek() positions *ret at a rank, or after the last element if rank is too large. It
  * returns ret->valid. */
 bool collection_seek(struct collection *c, unsigned sequence, uint64_t rank, struct cursor *ret);
@@ -177,8 +192,6 @@ int64_t collection_random_ranks(struct loom_call *call, int64_t count, uint64_t 
  * returns them in ascending order in the call's scratch memory, or NULL after sending an error
  * reply. */
 const uint64_t *collection_sample(struct loom_call *call, uint64_t k, uint64_t n);
-/* This is a comparator for array_sort(). */
-int collection_compare_ranks(const void *a, const void *b);
 
 /* collection_hash() returns a 32-bit hash of name, which serves as the order of elements that have
  * no natural order. It must be the same on every node and in every release. Collisions cost extra

@@ -81,12 +81,12 @@ static void write_reinsertions(struct loom_heap *heap, const struct cursor *firs
         struct cursor ahead = from;
         size_t bytes = 0;
 
-        for (uint64_t i = 0; i < n_here; i++, cursor_next(&ahead))
+        for (uint64_t i = 0; i < n_here; i++, tree_next(&ahead))
             bytes += element_bytes(&ahead.element);
         char *to = begin_edit(heap, LOOM_EDIT_UNDO, EDIT_INSERT, first, bytes);
 
         if (to == NULL) return;
-        for (n -= n_here; n_here > 0; n_here--, cursor_next(&from))
+        for (n -= n_here; n_here > 0; n_here--, tree_next(&from))
             to = put_element(to, &from.element);
     }
 }

@@ -46,7 +46,7 @@ static void encode_elements(struct cursor *from, struct loom_writer *to)
     char buffer[4096], *at = buffer;
     uint64_t order = 0;
 
-    for (size_t bytes = 0; from->valid && bytes < LOOM_CHUNK_BYTES; cursor_next(from)) {
+    for (size_t bytes = 0; from->valid && bytes < LOOM_CHUNK_BYTES; tree_next(from)) {
         const struct element *e = &from->element;
         /* The value directly follows the name in memory. */
         size_t size = e->name.len + e->value.len;

@@ -1,13 +1,6 @@
 /* This file picks random ranks without repetition. See collection.h. */
+#include "plugins/command/common/charge.h"
 #include "plugins/command/common/collection.h"
-#include "plugins/common/array_sort.h"
-
-int collection_compare_ranks(const void *a, const void *b)
-{
-    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-    return (x > y) - (x < y);
-}
 
 const uint64_t *collection_sample(struct loom_call *call, uint64_t k, uint64_t n)
 {
@@ -24,7 +17,7 @@ const uint64_t *collection_sample(struct loom_call *call, uint64_t k, uint64_t n
     /* For a small sample, duplicates are rare. Remove them and pick replacements. */
     while (have < k) {
         while (have < k) ranks[have++] = loom_random(call) % n;
-        array_sort(ranks, k, sizeof *ranks, collection_compare_ranks);
+        charged_sort(call, ranks, k, sizeof *ranks, array_compare_u64);
         have = 1;
         for (uint64_t i = 1; i < k; i++)
             if (ranks[i] != ranks[have - 1]) ranks[have++] = ranks[i];

@@ -5,16 +5,13 @@
 #include "plugins/command/common/scan.h"
 
 #include "plugins/command/common/argument.h"
+#include "plugins/command/common/charge.h"
 #include "plugins/common/glob.h"
 
 #define ZERO (UINT64_C(1) << 52) /* Scan cursor of the integer 0. */
 #define EXACT_BITS 46
 /* Up to this many integers are returned in one reply, as Redis does for an intset. */
 #define FEW_NUMBERS 512
-/* With ? or a character class, a match costs up to the product of the two lengths (glob.h). These
- * products take about a millisecond and a second. */
-#define POLL_PRODUCT (UINT64_C(1) << 26)
-#define PRODUCT_MAX (UINT64_C(1) << 36)
 
 struct scan {
     struct loom_call *call;
@@ -141,7 +138,7 @@ static uint64_t reply_range(struct scan *scan, struct scan_range *range, struct 
 {
     struct loom_call *call = scan->call;
     char digits[INT_TEXT_BYTES];
-    uint64_t n = 0, product = 0;
+    uint64_t n = 0;
 
     for (uint64_t i = 0; i < range->n && !loom_reply_is_full(call);
          i++, cursor_next(&range->from)) {
@@ -151,10 +148,6 @@ static uint64_t reply_range(struct scan *scan, struct scan_range *range, struct 
 
         if (scan->shape->should_skip != NULL && scan->shape->should_skip(&scan->collection, e))
             continue;
-        if ((product += name.len * scan->pattern.len) > POLL_PRODUCT) {
-            if (loom_interrupted(call)) break;
-            product = 0;
-        }
         if (glob != NULL && !glob_match(glob, name)) continue;
         loom_reply_bulk(call, name.data, name.len);
         if (scan->values)
@@ -168,22 +161,15 @@ static uint64_t reply_range(struct scan *scan, struct scan_range *range, struct 
  * returns. It returns NULL after an error reply. */
 static struct glob *compile_pattern(struct loom_call *call, const struct scan *scan)
 {
-    struct loom_slice pattern = scan->pattern;
-
-    if (pattern.len * scan->longest > PRODUCT_MAX &&
-        (memchr(pattern.data, '?', pattern.len) != NULL ||
-         memchr(pattern.data, '[', pattern.len) != NULL)) {
-        loom_reply_error(
-            call,
-            "ERR pattern is too long for a name of %zu bytes: with ? or [, the limit is %zu bytes",
-            scan->longest, (size_t)(PRODUCT_MAX / scan->longest));
-        return NULL;
-    }
-    size_t bytes = glob_bytes(pattern, scan->longest);
+    size_t bytes = glob_bytes(scan->pattern, scan->longest);
     void *memory = loom_temp_alloc(call, bytes);
 
     if (memory == NULL) return NULL;
-    return glob_compile_into(memset(memory, 0, bytes), pattern, scan->longest, false);
+    struct glob *glob =
+        glob_compile_into(memset(memory, 0, bytes), scan->pattern, scan->longest, false);
+
+    glob_set_charge(glob, charge_call, call);
+    return glob;
 }
 
 void scan_run(struct loom_call *call, const struct scan_shape *shape)

@@ -7,6 +7,7 @@
 
 /* From this size on, the two lowest levels of a tree are rarely in the CPU cache. */
 #define COLD_ELEMENTS 4096
+#define BLOCK_WORK_BYTES 32768u /* This is charged for visiting all elements of a block. */
 
 BLOCK_INLINE void enter_leaf(struct cursor *cursor, struct node *leaf)
 {
@@ -130,7 +131,7 @@ void tree_find(struct tree *tree, uint64_t order, struct loom_slice name, struct
     if (!cursor_load(ret) && ret->rank < tree->count) tree_seek(tree, ret->rank, ret);
 }
 
-bool cursor_next(struct cursor *cursor)
+bool tree_next(struct cursor *cursor)
 {
     if (!cursor->valid) {
         if (cursor->rank != UINT64_MAX) return false;
@@ -144,6 +145,33 @@ bool cursor_next(struct cursor *cursor)
     return cursor->tree != NULL && tree_seek(cursor->tree, cursor->rank, cursor);
 }
 
+/* enter_with_charge() loads the element at the cursor's rank, which may be in another block. */
+__attribute__((noinline)) static bool enter_with_charge(struct cursor *cursor)
+{
+    if (!cursor_load(cursor) && cursor->tree != NULL) tree_seek(cursor->tree, cursor->rank, cursor);
+    return cursor_charge(cursor, BLOCK_WORK_BYTES);
+}
+
+/* load_in_block() charges only for an external element, because the block is charged as a whole. */
+BLOCK_INLINE bool load_in_block(struct cursor *cursor)
+{
+    const struct block_lengths lengths = block_lengths(&cursor->block, cursor->index);
+
+    if (lengths.name & BLOCK_EXTERNAL) return enter_with_charge(cursor);
+    cursor->size =
+        block_decode(&cursor->block, cursor->index, cursor->offset, lengths, &cursor->element);
+    return cursor->valid = true;
+}
+
+bool cursor_next(struct cursor *cursor)
+{
+    if (!cursor->valid) return tree_next(cursor);
+    cursor->rank++;
+    cursor->offset += cursor->size;
+    if (++cursor->index >= cursor->block.count) return enter_with_charge(cursor);
+    return load_in_block(cursor);
+}
+
 bool cursor_previous(struct cursor *cursor)
 {
     if (cursor->rank == 0 || cursor->rank == UINT64_MAX) {
@@ -151,7 +179,7 @@ bool cursor_previous(struct cursor *cursor)
         return cursor->valid = false;
     }
     cursor->rank--;
-    if (cursor->index == 0) return tree_seek(cursor->tree, cursor->rank, cursor);
-    cursor->offset -= block_size(&cursor->block, --cursor->index);
-    return cursor_load(cursor);
+    if (cursor->index-- == 0) return enter_with_charge(cursor);
+    cursor->offset -= block_size(&cursor->block, cursor->index);
+    return load_in_block(cursor);
 }

@@ -47,6 +47,8 @@ BLOCK_INLINE bool cursor_load(struct cursor *cursor)
 
 bool tree_seek(struct tree *tree, uint64_t rank, struct cursor *ret);
 void tree_find(struct tree *tree, uint64_t order, struct loom_slice name, struct cursor *ret);
+/* tree_next() is cursor_next() without a charge, so it is never interrupted. */
+bool tree_next(struct cursor *cursor);
 
 int tree_insert(const struct owner *owner, struct cursor *cursor, const struct element *element);
 int tree_set_value(const struct owner *owner, struct cursor *cursor, struct loom_slice value);

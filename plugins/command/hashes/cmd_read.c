@@ -1,7 +1,7 @@
 /* This file implements the commands that read a hash. */
+#include "plugins/command/common/charge.h"
 #include "plugins/command/common/scan.h"
 #include "plugins/command/hashes/hashes.h"
-#include "plugins/common/array_sort.h"
 
 enum parts { NAMES = 1, VALUES = 2, BOTH = 3 };
 
@@ -106,7 +106,7 @@ static int find_gaps(struct hash *hash, struct gaps *ret)
         collection_find(&hash->all, HASH_VALUES, collection_hash(name), name, &at);
         ret->ranks[i] = at.rank;
     }
-    array_sort(ret->ranks, ret->n, sizeof *ret->ranks, collection_compare_ranks);
+    charged_sort(hash->all.call, ret->ranks, ret->n, sizeof *ret->ranks, array_compare_u64);
     return 0;
 }
 

@@ -52,7 +52,6 @@ static int merge_keys(struct loom_call *call, uint8_t registers[SKETCH_REGISTERS
 
     *ret_dense = false;
     for (uint32_t key = 0; key < call->n_keys; key++) {
-        if (key % 16 == 15 && loom_interrupted(call)) return LOOM_E_CANCELLED;
         if (get_sketch(call, key, &sketch) != 0) return LOOM_E_INVALID;
         if (!sketch_merge(sketch, registers)) return reply_corrupt(call);
         *ret_dense |= sketch_is_dense(sketch);

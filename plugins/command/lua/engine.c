@@ -375,6 +375,7 @@ static bool engine_guard(struct engine *e)
     if (setjmp(e->exit) == 0) return engine_evaluate(e);
     const struct run *run = &e->run;
 
+    if (run->end == ENGINE_MUST_STOP) run->script->poll(run->script);
     if (run->end == ENGINE_OUT_OF_HEAP) run->script->roll_back(run->script);
     if (run->end == ENGINE_NOMEM || (run->end == ENGINE_OUT_OF_HEAP && heap_was_refused(e->heap)))
         loom_reply_nomem(run->call);

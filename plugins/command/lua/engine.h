@@ -9,8 +9,9 @@
  * (ticker.h) marks a poll as due and sets a Lua hook, which polls and removes itself. A hook cannot
  * interrupt C code, so every loop in C that may take long calls engine_check(). Lua's own C code
  * cannot do that, and a script can keep it busy for hours, even in the garbage collector. So if a
- * poll is overdue, the signal handler polls, and may abort the run at any instruction. That is safe
- * only outside the host and malloc(), whose callers must first call engine_leave_lua().
+ * poll is overdue, the signal handler calls must_stop(), and may abort the run at any instruction.
+ * That is safe only outside the host and malloc(), whose callers must first call
+ * engine_leave_lua(). The handler does no I/O, allocation or locking.
  *
  * Lua does not grow its stack by itself. C code that pushes more than LUA_MINSTACK values must call
  * lua_checkstack().
@@ -61,6 +62,7 @@ enum engine_name {
 enum engine_end {
     /* The host cancelled the script and has already sent the error reply. */
     ENGINE_CANCELLED = 1,
+    ENGINE_MUST_STOP, /* The signal handler has left the run, and the host must still be polled. */
     ENGINE_OUT_OF_HEAP,
     ENGINE_NOMEM,
     ENGINE_LOAD_TIMEOUT
@@ -147,7 +149,7 @@ static inline void engine_push_name(lua_State *lua, enum engine_name name)
 {
     lua_rawgeti(lua, LUA_REGISTRYINDEX, (int)name);
 }
-/* The signal handler may poll and abort the run between these two calls. They do not nest. */
+/* The signal handler may abort the run between these two calls. They do not nest. */
 static inline void engine_enter_lua(struct engine *e) { e->is_in_lua = true; }
 static inline void engine_leave_lua(struct engine *e) { e->is_in_lua = false; }
 /* engine_abort() ends the run immediately with a longjmp(). */

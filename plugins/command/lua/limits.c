@@ -6,7 +6,7 @@
 #define LOAD_MS_MAX 500 /* CPU time that FUNCTION LOAD allows for a library's top-level code. */
 /* CPU time for the collection after a run. A state that needs more is discarded. */
 #define TRIM_MS_MAX 500
-#define LATE_TICKS_MAX 5 /* After this many ticks without a poll, the signal handler polls. */
+#define LATE_TICKS_MAX 5 /* After this many ticks without a poll, the handler checks itself. */
 #define STACK_BYTES_MAX (1u << 20)
 #define TEXT_KEPT_BYTES (1u << 20)
 #define GARBAGE_BYTES_MIN (2u << 20) /* The least growth between two full collections. */
@@ -20,10 +20,10 @@
  * also blocks all signals around the handler, which therefore must return. */
 #ifdef __SANITIZE_THREAD__
 #define IDLE_HOOK_MASK LUA_MASKCOUNT
-#define HANDLER_MAY_POLL false
+#define HANDLER_MAY_ABORT false
 #else
 #define IDLE_HOOK_MASK 0
-#define HANDLER_MAY_POLL true
+#define HANDLER_MAY_ABORT true
 #endif
 #define IDLE_HOOK_COUNT 100
 
@@ -85,7 +85,18 @@ void engine_watch_coroutine(lua_State *coroutine)
     lua_sethook(coroutine, engine_on_hook, HOOK_MASK, COROUTINE_HOOK_COUNT);
 }
 
-/* Lua permits lua_sethook() in a signal handler. */
+/* engine_check_ticks() enforces the limits that are counted in ticks. It is async-signal-safe. */
+static void engine_check_ticks(struct engine *e)
+{
+    const uint32_t n_ticks = __atomic_load_n(&e->n_ticks, __ATOMIC_RELAXED);
+
+    if (e->run.is_trimming && n_ticks >= TRIM_MS_MAX / TICKER_MS) engine_abort(e, ENGINE_CANCELLED);
+    if (e->run.is_loading && e->run.only_compiles && n_ticks >= LOAD_MS_MAX / TICKER_MS)
+        engine_abort(e, ENGINE_LOAD_TIMEOUT);
+}
+
+/* This function runs in a signal handler, so it only sets flags or leaves the interpreter. Lua
+ * permits lua_sethook() there. */
 void engine_on_tick(void *arg)
 {
     struct engine *e = arg;
@@ -94,8 +105,14 @@ void engine_on_tick(void *arg)
     if (!e->may_hook) return;
     __atomic_store_n(&e->is_due, true, __ATOMIC_RELAXED);
     lua_sethook(e->lua, engine_on_hook, HOOK_MASK, 1);
-    if (!HANDLER_MAY_POLL || !e->is_in_lua || heap_is_accounting(e->heap)) return;
-    if (++e->n_late_ticks >= LATE_TICKS_MAX) engine_poll(e);
+    if (!HANDLER_MAY_ABORT || !e->is_in_lua || heap_is_accounting(e->heap) ||
+        ++e->n_late_ticks < LATE_TICKS_MAX)
+        return;
+    engine_leave_lua(e); /* The next tick must not interrupt the host. */
+    engine_check_ticks(e);
+    if (!e->run.is_trimming && e->run.script->must_stop(e->run.script))
+        engine_abort(e, ENGINE_MUST_STOP);
+    engine_enter_lua(e);
 }
 
 void engine_unhook(struct engine *e)
@@ -111,16 +128,13 @@ void engine_unhook(struct engine *e)
 
 void engine_poll(struct engine *e)
 {
-    const struct run *run = &e->run;
-    const uint32_t n_ticks = __atomic_load_n(&e->n_ticks, __ATOMIC_RELAXED);
     const bool was_in_lua = e->is_in_lua;
 
     engine_leave_lua(e);
     engine_unhook(e);
-    if (run->is_trimming ? n_ticks >= TRIM_MS_MAX / TICKER_MS : run->script->poll(run->script) != 0)
+    if (!e->run.is_trimming && e->run.script->poll(e->run.script) != 0)
         engine_abort(e, ENGINE_CANCELLED);
-    if (run->is_loading && run->only_compiles && n_ticks >= LOAD_MS_MAX / TICKER_MS)
-        engine_abort(e, ENGINE_LOAD_TIMEOUT);
+    engine_check_ticks(e);
     if (was_in_lua) engine_enter_lua(e);
 }
 

@@ -2,8 +2,6 @@
  * counted or stored, depending on the command. */
 #include "plugins/command/sets/sets.h"
 
-#define POLL_LOOKUPS 1024u
-
 enum operation { INTERSECTION, UNION, DIFFERENCE };
 
 /* The state of one set operation. Nothing is stored until the result is complete, so the
@@ -14,7 +12,6 @@ struct algebra {
     uint32_t n_sources;
     struct collection *result; /* Set that collects the result, or NULL if none is built. */
     bool replies_directly; /* True if each member is sent to the client as soon as it is found. */
-    uint64_t n_lookups;    /* The lookups since the last loom_interrupted(), at most. */
     uint64_t count, limit; /* Number of members found so far, and the LIMIT (0 for none). */
 };
 
@@ -68,10 +65,6 @@ static int walk_source(struct algebra *a, uint32_t source, enum operation operat
 
     collection_view(&set, a->call, &a->sources[source]);
     for (bool more = member_seek(&set, 0, &member); more; more = member_next(&set, &member)) {
-        if ((a->n_lookups += operation == UNION ? 1 : a->n_sources) >= POLL_LOOKUPS) {
-            if (loom_interrupted(a->call)) return LOOM_E_CANCELLED;
-            a->n_lookups = 0;
-        }
         if (operation != UNION && !others_agree(a, member.text, operation == INTERSECTION))
             continue;
         if (a->result != NULL && set_add(a->result, member.text) < 0) return LOOM_E_NOMEM;

@@ -3,10 +3,10 @@
  *
  * The result is an array of members with names that point into the inputs, so no name is copied
  * until the result is stored. */
+#include "plugins/command/common/charge.h"
 #include "plugins/command/common/scan.h"
 #include "plugins/command/common/set_layout.h"
 #include "plugins/command/sorted_sets/sorted_set.h"
-#include "plugins/common/array_sort.h"
 
 #include <math.h>
 
@@ -16,8 +16,6 @@ enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX, AGGREGATE_COUNT };
 
 /* Number of members of the first input that are looked up in the other inputs as one batch. */
 #define FILTER_BATCH 1024
-/* Work on fewer members than this is not worth a call of loom_interrupted(). */
-#define POLL_MEMBERS 64
 
 struct input {
     struct loom_value held;
@@ -188,11 +186,8 @@ static int filter_first(struct combination *c)
         struct member *batch = c->members + (counts ? 0 : c->n_members);
         size_t n = count - first < FILTER_BATCH ? count - first : FILTER_BATCH;
         if (read_input(c, &c->inputs[0], first, n, batch)) return LOOM_E_NOMEM;
-        for (uint32_t i = 1; n && i < c->n_inputs; i++) {
-            if ((count > POLL_MEMBERS || i % POLL_MEMBERS == 0) && loom_interrupted(c->call))
-                return LOOM_E_CANCELLED;
+        for (uint32_t i = 1; n && i < c->n_inputs; i++)
             n = filter_members(c, &c->inputs[i], batch, n);
-        }
         c->n_members += n;
     }
     if (c->n_members > limit) c->n_members = limit;
@@ -223,14 +218,12 @@ static int unite(struct combination *c)
         return LOOM_E_NOMEM;
     n = 0;
     for (uint32_t i = 0; i < c->n_inputs; i++) {
-        if (n > POLL_MEMBERS && loom_interrupted(c->call)) return LOOM_E_CANCELLED;
         if (read_input(c, &c->inputs[i], 0, c->inputs[i].count, c->members)) return LOOM_E_NOMEM;
         for (size_t j = 0; j < c->inputs[i].count; j++)
             all[n++] =
                 (struct occurrence){c->members[j], collection_hash(c->members[j].name) << 32 | i};
     }
-    array_sort(all, n, sizeof *all, compare_occurrences);
-    if (n > POLL_MEMBERS && loom_interrupted(c->call)) return LOOM_E_CANCELLED;
+    charged_sort(c->call, all, n, sizeof *all, compare_occurrences);
     for (size_t i = 0; i < n;) {
         struct member member = all[i].member;
         while (++i < n && loom_slice_equal(all[i].member.name, member.name))
@@ -245,14 +238,14 @@ static void combine(struct loom_call *call, enum operation operation, enum outpu
     struct combination c = {.call = call, .operation = operation, .output = output};
     uint32_t count_at = output == OUTPUT_STORE ? 2 : 1;
     if (find_inputs(&c, count_at) || parse_combination(&c, count_at + 1 + c.n_inputs)) return;
-    if (operation != DIFFERENCE) array_sort(c.inputs, c.n_inputs, sizeof *c.inputs, compare_inputs);
+    if (operation != DIFFERENCE)
+        charged_sort(call, c.inputs, c.n_inputs, sizeof *c.inputs, compare_inputs);
     if (operation == UNION ? unite(&c) : filter_first(&c)) return;
     if (output == OUTPUT_COUNT) {
         loom_reply_int(call, (int64_t)c.n_members);
         return;
     }
-    array_sort(c.members, c.n_members, sizeof *c.members, member_compare);
-    if (c.n_members > POLL_MEMBERS && loom_interrupted(call)) return;
+    charged_sort(call, c.members, c.n_members, sizeof *c.members, member_compare);
     if (output == OUTPUT_STORE) {
         sorted_set_store(call, 0, c.members, c.n_members, call->name);
         return;

@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "plugins/command/common/charge.h"
 #include "plugins/command/sorted_sets/geohash.h"
 #include "plugins/command/sorted_sets/sorted_set.h"
-#include "plugins/common/array_sort.h"
 
 /* These functions parse a longitude and latitude, or a unit (*ret_m receives its length in meters).
  * They return 0, or LOOM_E_INVALID after an error reply. */
@@ -396,7 +396,9 @@ static void search(struct loom_call *call, unsigned form)
     if (sorted_set_open(&s.set, call, s.stores ? 1 : 0) || parse_search(&s) || collect_hits(&s))
         return;
     if (s.n_hits && (s.direction || (s.max_count && !s.any)))
-        array_sort_with(s.hits, s.n_hits, sizeof *s.hits, compare_hits, &s);
+        array_introsort(
+            (struct array_order){sizeof *s.hits, NULL, compare_hits, &s, charge_call, call},
+            (char *)s.hits, s.n_hits);
     if (s.max_count && s.n_hits > (uint64_t)s.max_count) s.n_hits = (size_t)s.max_count;
     if (s.stores) store_hits(&s);
     else reply_hits(&s);

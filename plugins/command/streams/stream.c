@@ -426,7 +426,6 @@ static int64_t trim_selectively(struct stream *s, const struct trim *trim)
         struct candidates all;
         struct chunk chunk;
         size_t bytes;
-        if (loom_interrupted(s->call)) return LOOM_E_CANCELLED;
         chunk_read(&at.element, &chunk);
         count_unwanted(&chunk, trim, s->header.length, &bytes);
         bool is_last = bytes < chunk.entries.len;

@@ -7,6 +7,7 @@
 #include "core/base/mem.h"
 #include "core/base/metric.h"
 #include "plugins/internal/common/mem_limit_part.h"
+#include "plugins/internal/common/reply_helpers.h"
 
 #define LIMIT_PARTS 32u /* The list may use one of this many parts of the process's memory. */
 #define MERGE_WINDOW_MS 60000u

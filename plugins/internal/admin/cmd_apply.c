@@ -13,6 +13,7 @@
 #include "plugins/common/pack.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/common/reply_texts.h"
 
 static const char *const apply_results[APPLY_RESULTS] = {

@@ -31,7 +31,7 @@ static void ids_add(struct text *ids, uint64_t id) { text_add_bytes(ids, &id, si
 
 static bool ids_have(const struct text *sorted, uint64_t id)
 {
-    return bsearch(&id, sorted->at, sorted->used / sizeof id, sizeof id, bytes_compare_u64) != NULL;
+    return bsearch(&id, sorted->at, sorted->used / sizeof id, sizeof id, array_compare_u64) != NULL;
 }
 
 /* ---- filters --------------------------------------------------------------------------------- */
@@ -91,7 +91,6 @@ static bool parse_ids(struct call *call, uint32_t *arg, struct text *ids)
     for (; *arg + 1 < call->argc && bytes_to_u64(call->argv[*arg + 1], &id); ++*arg)
         ids_add(ids, id);
     if (ids->failed) call_failed(call, LOOM_E_NOMEM);
-    else array_sort(ids->at, ids->used / sizeof id, sizeof id, bytes_compare_u64);
     return !ids->failed;
 }
 
@@ -152,6 +151,11 @@ static bool parse_filters(struct call *call, uint32_t first, struct choice *choi
         if (kind == FILTER_ID ? !parse_ids(call, &i, &filter->ids)
                               : !parse_value(call, kind, filter))
             return false;
+    }
+    for (size_t negated = 0; negated < 2; negated++) {
+        struct text *ids = &choice->filters[negated][FILTER_ID].ids;
+
+        array_sort(ids->at, ids->used / sizeof(uint64_t), sizeof(uint64_t), array_compare_u64);
     }
     return true;
 }

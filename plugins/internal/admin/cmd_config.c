@@ -11,6 +11,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/text.h"
+#include "core/command/unit.h"
 #include "core/config/config_table.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/conn_requests.h"
@@ -68,7 +69,7 @@ static void run_get(struct call *call)
     size_t header_at = reply_later(call->reply);
     int rc = 0;
 
-    for (uint32_t i = 2; rc == 0 && i < call->argc; i++)
+    for (uint32_t i = 2; rc == 0 && i < call->argc && !unit_charge(UNIT_POLL_BYTES / 16); i++)
         rc = config_get(server_of(call)->config, call->argv[i], get_one, &matches);
     if (rc != 0 || matches.names.failed) {
         reply_rewind(call->reply, before);

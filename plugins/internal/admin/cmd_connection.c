@@ -8,6 +8,7 @@
 #include "core/server/login.h"
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/cluster/client_view_api.h"
+#include "plugins/internal/common/reply_helpers.h"
 
 static void run_ping(struct call *call)
 {

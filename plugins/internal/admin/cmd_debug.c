@@ -10,6 +10,7 @@
 
 #include "core/base/hash.h"
 #include "core/base/mem.h"
+#include "core/command/unit.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/server.h"
 #include "core/store/types.h"
@@ -162,7 +163,7 @@ static void run_digest(struct call *call)
         digest.partition = p;
         call_lock(call, p);
         do cursor = partition_scan(p, -1, cursor, digest_entry, &digest);
-        while (cursor != 0);
+        while (cursor != 0 && !unit_charge(UNIT_POLL_BYTES / 64));
         call_unlock(call, p);
     }
     digest_print(digest.words, text);
@@ -176,7 +177,7 @@ static void run_digest_value(struct call *call)
     char text[41];
 
     reply_array(call->reply, call->n_keys);
-    for (uint32_t i = 0; i < call->n_keys; i++) {
+    for (uint32_t i = 0; i < call->n_keys && !unit_charge(UNIT_POLL_BYTES); i++) {
         loom_entry *e = partition_find(&call->keys[i], STORE_PEEK);
         uint64_t words[3] = {0};
         int rc = e != NULL ? digest_value(call->keys[i].partition, e, words) : 0;

@@ -14,6 +14,7 @@
 #include "core/plugin/options.h"
 #include "core/server/cmd_defs.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/common/reply_helpers.h"
 
 #define SWAP_OPTIONS_MAX 32u
 

@@ -28,6 +28,7 @@ int config_get(struct config *config, struct loom_slice glob,
     char value[OPTION_TEXT_MAX];
 
     if (wanted == NULL) return LOOM_E_NOMEM;
+    glob_set_charge(wanted, NULL, NULL); /* The names are short, and no poll may hold the lock. */
     config_lock(config);
     for (size_t k = 0; (key = config_key_at(config, k)) != NULL; k++) {
         const char *text = config_is_derived(key) || key->def.fit != NULL

@@ -4,8 +4,11 @@
 
 #include <string.h>
 
+#include "core/command/unit.h"
 #include "plugins/common/glob.h"
 #include "plugins/internal/acl/category.h"
+
+#define COMMAND_WORK_BYTES 65536u /* This is charged for describing one command. */
 
 static void run_command(struct call *call)
 {
@@ -32,7 +35,7 @@ static void run_command_info(struct call *call)
         return;
     }
     reply_array(call->reply, call->argc - 2);
-    for (uint32_t i = 2; i < call->argc; i++) {
+    for (uint32_t i = 2; i < call->argc && !unit_charge(COMMAND_WORK_BYTES); i++) {
         const struct command *command = find_by_name(call->argv[i]);
         if (command != NULL) introspect_reply_command(call->reply, command);
         else reply_null(call->reply);
@@ -45,7 +48,7 @@ static void run_docs(struct call *call)
 
     for (; call->argc == 2 && n < command_count(); n++)
         introspect_reply_docs(call->reply, command_at(n));
-    for (uint32_t i = 2; i < call->argc; i++) {
+    for (uint32_t i = 2; i < call->argc && !unit_charge(COMMAND_WORK_BYTES); i++) {
         const struct command *command = find_by_name(call->argv[i]);
         if (command != NULL) introspect_reply_docs(call->reply, command);
         n += command != NULL;

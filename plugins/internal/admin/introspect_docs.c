@@ -5,6 +5,7 @@
 
 #include "plugins/internal/admin/introspect.h"
 #include "plugins/internal/admin/introspect_syntax.h"
+#include "plugins/internal/common/reply_helpers.h"
 
 /* ---- COMMAND DOCS ---------------------------------------------------------------------------- */
 

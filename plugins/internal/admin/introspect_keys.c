@@ -7,6 +7,7 @@
 #include "plugins/internal/admin/introspect.h"
 #include "plugins/internal/admin/introspect_traits.h"
 #include "plugins/internal/common/command_properties.h"
+#include "plugins/internal/common/reply_helpers.h"
 
 size_t introspect_key_groups(const struct command *command,
                              struct loom_key_spec ret[LOOM_KEY_SPECS_MAX])

@@ -8,6 +8,7 @@
 #include "core/server/survey.h"
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/admin/describe.h"
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/common/reply_texts.h"
 
 #define ORIGINS_FORMAT "\4" /* It must differ from CLIENTS_FORMAT and APPLY_FORMAT. */

@@ -177,7 +177,7 @@ int chain_list(const char *dir, enum chain chain, uint64_t **ret, size_t *ret_n,
         free(entries[i]);
     }
     free(entries);
-    if (all != NULL) array_sort(all, *ret_n, sizeof *all, bytes_compare_u64);
+    if (all != NULL) array_sort(all, *ret_n, sizeof *all, array_compare_u64);
     *ret = all;
     return all != NULL
                ? 0

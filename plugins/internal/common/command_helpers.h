@@ -6,6 +6,14 @@
 
 #include "core/command/command.h"
 #include "core/command/session.h"
+#include "core/command/unit.h"
+
+/* charge_unit() is the callback for struct array_order and for glob_set_charge(). */
+static inline bool charge_unit(void *unused, uint64_t bytes)
+{
+    (void)unused;
+    return unit_charge(bytes);
+}
 
 /* command_find_in() is like command_find(), but returns NULL for a command that does not exist in
  * the given epochs. */

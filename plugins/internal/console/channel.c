@@ -9,6 +9,7 @@
 #include "core/protocol/reply_reader.h"
 #include "core/server/audit.h"
 #include "plugins/internal/acl/acl.h"
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/console/origin.h"
 
 #define READ_BYTES 65536

@@ -2,6 +2,7 @@
 #include "plugins/internal/console/emit.h"
 
 #include "core/protocol/reply_reader.h"
+#include "plugins/internal/common/reply_helpers.h"
 
 #define DEPTH_MAX 8
 

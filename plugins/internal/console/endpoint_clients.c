@@ -3,6 +3,7 @@
  * Any argument of a slow command may be a key or a value, and libraries put key names into client
  * names. An entry of the slow log does not record its database either. Only a user that may read
  * every key therefore gets these texts. */
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/console/console.h"
 
 #define SLOWLOG_ENTRIES "128"

@@ -1,4 +1,5 @@
 /* This file implements the key browser: a page of keys, and a page of one key's value. */
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/console/console.h"
 
 #define COUNT_PRESET 50

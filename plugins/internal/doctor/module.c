@@ -2,6 +2,7 @@
 #include "core/base/clock.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/loop.h"
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/doctor/doctor.h"
 
 #define CHECK_EVERY_MS 1000u

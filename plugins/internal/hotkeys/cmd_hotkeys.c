@@ -8,6 +8,7 @@
 
 #include "core/command/session.h"
 #include "core/server/cmd_defs.h"
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/hotkeys/hotkeys.h"
 
 #define IN_PROGRESS "hotkey tracking session already in progress"

@@ -18,6 +18,29 @@ const char *type_call_encoding(struct call *call, const struct loom_type *type)
     return api.failed ? NULL : name;
 }
 
+/* These are the arguments and the result of a type's dump() or restore(). */
+struct type_job {
+    const struct loom_type *type;
+    struct loom_writer *to;
+    struct loom_slice rdb;
+    int rc;
+};
+
+static void enter_type(struct loom_call *call, void *arg)
+{
+    struct type_job *job = arg;
+
+    job->rc = job->to != NULL ? job->type->dump(call, job->to) : job->type->restore(call, job->rdb);
+}
+
+static int run_type_job(struct command_api_call *api, struct type_job job)
+{
+    bool has_returned =
+        command_api_call_run(api, command_api_set_of_type(job.type), enter_type, &job);
+
+    return has_returned && !(api->failed && job.rc >= 0) ? job.rc : LOOM_E_CANCELLED;
+}
+
 int type_call_dump(struct call *call, const struct loom_type *type, struct loom_writer *to,
                    uint16_t *ret_rdb_version)
 {
@@ -25,7 +48,7 @@ int type_call_dump(struct call *call, const struct loom_type *type, struct loom_
 
     command_api_call_begin(&api, call, command_api_set_of_type(type));
     api.only_peeks = true; /* DUMP has already counted the access. */
-    int rc = type->dump(&api.public, to);
+    int rc = run_type_job(&api, (struct type_job){type, .to = to});
 
     command_api_call_end(&api);
     if (rc < 0 && !api.failed) call_failed(call, rc);
@@ -47,7 +70,7 @@ int type_call_restore(struct call *call, struct loom_slice rdb)
         command_api_call_begin(&api, call, set);
         command_api_call_set_limits(&api);
         if (type->restore != NULL && (set == EPOCH_OWN_SET || api.public.epoch != 0))
-            rc = type->restore(&api.public, rdb);
+            rc = run_type_job(&api, (struct type_job){type, .rdb = rdb});
         command_api_call_end(&api);
     }
     if (rc != 0 && !api.failed) call_error(call, "Bad data format");

@@ -8,6 +8,7 @@
 #include "core/base/text.h"
 #include "core/server/cmd_defs.h"
 #include "plugins/internal/common/command_helpers.h"
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/keyspace/keyspace.h"
 #include "plugins/internal/monitoring/info.h"
 

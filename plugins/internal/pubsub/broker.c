@@ -6,7 +6,9 @@
 #include "core/base/mem_limit.h"
 #include "core/server/conn_memory.h"
 #include "plugins/common/glob.h"
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/pubsub/outbox.h"
+#include "plugins/internal/pubsub/patterns.h"
 
 /* An ioredis Cluster gives its subscriber connections a name with this prefix. */
 #define IOREDIS_CLUSTER "ioredis-cluster("
@@ -40,7 +42,8 @@ struct topic *broker_find(const struct broker *b, enum topic_kind kind, struct l
 void broker_trim(struct broker *b, struct topic *topic)
 {
     while (topic != NULL && topic->n_subscriptions + topic->n_remote == 0 &&
-           LIST_EMPTY(&topic->patterns)) {
+           LIST_EMPTY(&topic->patterns[PATTERNS_DELIVERED]) &&
+           LIST_EMPTY(&topic->patterns[PATTERNS_COUNTED])) {
         struct topic *prefix = topic->prefix;
 
         if (prefix != NULL) LIST_REMOVE(topic, of_prefix);
@@ -77,28 +80,13 @@ static struct topic *topic_get(struct broker *b, enum topic_kind kind, struct lo
     return topic;
 }
 
-/* pattern_index() compiles a pattern and registers it under its literal prefix, with which every
- * matching channel begins. */
-static int pattern_index(struct broker *b, struct topic *pattern)
-{
-    size_t n = 0;
-
-    if (pattern->prefix != NULL) return 0;
-    while (n < pattern->bytes && n < BROKER_PREFIX_MAX && !memchr("*?[\\", pattern->name[n], 4))
-        n++;
-    pattern->glob = glob_compile(topic_name(pattern), STORE_VALUE_MAX, false);
-    if (pattern->glob != NULL)
-        pattern->prefix = topic_get(b, TOPIC_PREFIX, slice_of(pattern->name, n));
-    if (pattern->prefix == NULL) return LOOM_E_NOMEM;
-    LIST_INSERT_HEAD(&pattern->prefix->patterns, pattern, of_prefix);
-    return 0;
-}
-
 struct topic *broker_topic(struct broker *b, enum topic_kind kind, struct loom_slice name)
 {
     struct topic *topic = topic_get(b, kind, name);
 
-    if (topic == NULL || kind != TOPIC_PATTERN || pattern_index(b, topic) == 0) return topic;
+    if (topic == NULL || kind != TOPIC_PATTERN || topic->prefix != NULL ||
+        patterns_add(b, topic) == 0)
+        return topic;
     broker_trim(b, topic);
     return NULL;
 }
@@ -139,6 +127,7 @@ static void subscription_count(struct broker *b, struct subscriber *s, struct to
     size_t old_bytes = s->bytes;
 
     topic->n_subscriptions += (uint32_t)by;
+    if (topic->kind == TOPIC_PATTERN && !s->is_too_costly) patterns_count_receiver(topic, by);
     if (by > 0 && session->name != NULL &&
         strncmp(session->name, IOREDIS_CLUSTER, strlen(IOREDIS_CLUSTER)) == 0)
         topic->has_ioredis_cluster = true;
@@ -222,7 +211,7 @@ static void topic_deliver(struct broker *b, const struct topic *topic, struct pu
 
     if (topic == NULL) return;
     p->n_remote += topic->n_remote;
-    p->n_receivers += topic->n_subscriptions;
+    p->n_receivers += topic->kind == TOPIC_PATTERN ? topic->n_receivers : topic->n_subscriptions;
     if (topic->n_subscriptions == 0 || p->only_counts) return;
     /* Only a large message may be refused, because a refusal closes the subscriber. */
     bool was_refusable = mem_set_refusable(p->text.len > MEM_STEP_BYTES);
@@ -244,28 +233,46 @@ static void topic_deliver(struct broker *b, const struct topic *topic, struct pu
     mem_set_refusable(was_refusable);
 }
 
-static void patterns_deliver(struct broker *b, struct publication *p)
+static void deliver_locally(struct broker *b, enum topic_kind kind, struct publication *p)
 {
-    for (size_t n = 0; n <= p->channel.len && n <= BROKER_PREFIX_MAX; n++) {
-        const struct topic *pattern, *prefix = NULL;
+    topic_deliver(b, broker_find(b, kind, p->channel), p);
+    if (kind == TOPIC_CHANNEL && b->n_topics[TOPIC_PATTERN] > 0)
+        for (struct pattern_cursor at = {0}; patterns_next(b, p->channel, PATTERNS_DELIVERED, &at);)
+            if (glob_match(at.pattern->glob, p->channel)) topic_deliver(b, at.pattern, p);
+    if (!p->only_counts) METRIC_ADD(b->n_delivered, p->n_receivers);
+    blob_drop(p->shared);
+}
 
-        if (b->n_prefixes[n] > 0)
-            prefix = broker_find(b, TOPIC_PREFIX, slice_of(p->channel.data, n));
-        if (prefix == NULL) continue;
-        LIST_FOREACH (pattern, &prefix->patterns, of_prefix)
-            if (glob_match(pattern->glob, p->channel)) topic_deliver(b, pattern, p);
-    }
+/* deliver_and_count() returns the number of receivers on all nodes. The patterns of other nodes get
+ * the time that is left, because they affect only that number. */
+static uint64_t deliver_and_count(struct broker *b, enum topic_kind kind, struct publication *p)
+{
+    bool has_patterns = kind == TOPIC_CHANNEL && b->n_topics[TOPIC_PATTERN] > 0;
+    uint64_t ns = has_patterns ? patterns_limit(b, p->channel, PATTERNS_COST_MAX_NS) : 0;
+
+    deliver_locally(b, kind, p);
+    for (struct pattern_cursor at = {0};
+         has_patterns && patterns_next(b, p->channel, PATTERNS_COUNTED, &at) &&
+         (ns += glob_cost(at.pattern->glob, p->channel.len)) <= PATTERNS_COST_MAX_NS;)
+        if (at.pattern->n_remote > 0 && glob_match(at.pattern->glob, p->channel))
+            p->n_remote += at.pattern->n_remote;
+    return p->n_receivers + p->n_remote;
+}
+
+void broker_deliver(struct broker *b, enum topic_kind kind, struct loom_slice channel,
+                    struct loom_slice text)
+{
+    deliver_locally(b, kind, &(struct publication){.channel = channel, .text = text});
 }
 
 uint64_t broker_count_receivers(struct broker *b, enum topic_kind kind, struct loom_slice channel)
 {
-    struct publication p = {.only_counts = true, .channel = channel};
-
     pthread_mutex_lock(&b->lock);
-    topic_deliver(b, broker_find(b, kind, channel), &p);
-    if (kind == TOPIC_CHANNEL && b->n_topics[TOPIC_PATTERN] > 0) patterns_deliver(b, &p);
+    uint64_t n =
+        deliver_and_count(b, kind, &(struct publication){.only_counts = true, .channel = channel});
+
     pthread_mutex_unlock(&b->lock);
-    return p.n_receivers + p.n_remote;
+    return n;
 }
 
 uint64_t broker_publish(struct broker *b, struct loop *current_loop, enum topic_kind kind,
@@ -275,12 +282,10 @@ uint64_t broker_publish(struct broker *b, struct loop *current_loop, enum topic_
 
     pthread_mutex_lock(&b->lock);
     b->wakes_later = current_loop != NULL;
-    topic_deliver(b, broker_find(b, kind, channel), &p);
-    if (kind == TOPIC_CHANNEL && b->n_topics[TOPIC_PATTERN] > 0) patterns_deliver(b, &p);
-    METRIC_ADD(b->n_delivered, p.n_receivers);
+    uint64_t n = deliver_and_count(b, kind, &p);
+
     b->wakes_later = false;
     pthread_mutex_unlock(&b->lock);
     if (current_loop != NULL && p.n_receivers > 0) loop_before_sleep(current_loop);
-    blob_drop(p.shared);
-    return p.n_receivers + p.n_remote;
+    return n;
 }

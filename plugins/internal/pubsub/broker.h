@@ -9,7 +9,7 @@
  * subscription until RESET or disconnection.
  *
  * Thread: any, with broker->lock held, unless a comment states otherwise. The lock may be taken
- * while partitions are locked. Only a loop's post_lock and the lock of a peer link are taken while
+ * while partitions are locked. Only a loop's post_lock, the backlog's lock and the lock of a peer link are taken while
  * it is held. A zeroed broker is empty. */
 #ifndef PLUGINS_INTERNAL_PUBSUB_BROKER_H
 #define PLUGINS_INTERNAL_PUBSUB_BROKER_H
@@ -26,6 +26,10 @@
 /* The first three values match enum session_subscription. */
 enum topic_kind { TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_PREFIX, TOPIC_KINDS };
 
+/* A pattern is delivered if it has a receiver on this node. Otherwise it only counts for the reply
+ * of PUBLISH. */
+enum pattern_list { PATTERNS_DELIVERED, PATTERNS_COUNTED, PATTERN_LISTS };
+
 LIST_HEAD(subscription_list, subscription);
 LIST_HEAD(topic_list, topic);
 LIST_HEAD(subscriber_list, subscriber);
@@ -34,11 +38,12 @@ struct topic {
     struct index_node node; /* Must be the first member. */
     LIST_ENTRY(topic) of_kind, of_prefix, of_unsent;
     struct subscription_list subscriptions;
-    struct topic_list patterns; /* For a prefix, the patterns that begin with it. */
-    struct topic *prefix;       /* For a pattern, its literal prefix. */
-    struct glob *glob;          /* For a pattern, its compiled form. */
+    struct topic_list patterns[PATTERN_LISTS]; /* For a prefix, the patterns that begin with it. */
+    struct topic *prefix;                      /* For a pattern, its literal prefix. */
+    struct glob *glob;                         /* For a pattern, its compiled form. */
     uint64_t n_remote; /* Number of subscriptions on other nodes; see subscriber_counts.h. */
     uint32_t n_subscriptions, bytes;
+    uint32_t n_receivers; /* For a pattern, its subscribers without is_too_costly. */
     enum topic_kind kind;
     /* True once an ioredis Cluster has subscribed on this node, or on another node. */
     bool has_ioredis_cluster, has_remote_ioredis_cluster;
@@ -73,6 +78,10 @@ struct subscriber {
     struct reply *unsent;
     uint8_t socket_access; /* An enum socket_access. */
     bool is_ready;
+    bool is_too_costly; /* True if it is being disconnected for its patterns (patterns.h). */
+    /* patterns_limit() uses these members. cost_ns is 0 at other times. */
+    uint64_t cost_ns;
+    struct subscriber *next_charged;
 };
 
 /* The subscribers of one I/O thread that have messages in their outbox. */
@@ -81,8 +90,19 @@ struct mailbox {
     bool posted; /* True if a callback that sends the messages is posted to the thread. */
 };
 
+/* See backlog.h. The lock comes after that of the broker, and only a loop's post_lock is taken while
+ * it is held. `bytes` and `server` may be read with LOAD_RELAXED() without it. */
+struct backlog {
+    pthread_mutex_t lock;
+    struct late_message *first, *last;
+    size_t bytes;
+    struct server *server;
+    bool is_posted; /* True if a callback that delivers messages is posted to an I/O thread. */
+};
+
 struct broker {
     pthread_mutex_t lock;
+    struct backlog backlog;
     struct index topics, subscriptions;
     struct topic_list all[TOPIC_KINDS];
     uint32_t n_prefixes[BROKER_PREFIX_MAX + 1]; /* Number of prefixes of each length. */
@@ -101,8 +121,8 @@ struct broker {
     /* The following members may be read with LOAD_RELAXED() without the lock. */
     uint64_t buffer_max_bytes;
     uint64_t n_topics[TOPIC_KINDS], n_clients, n_monitors, n_delivered, n_disconnected;
-    /* Atomic. Number of messages dropped because a peer link was congested or memory was
-     * exhausted. */
+    /* Atomic. Number of messages dropped because a peer link was congested, the backlog was
+     * full or memory was exhausted. */
     uint64_t n_dropped;
 };
 
@@ -131,9 +151,14 @@ void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind 
 /* broker_publish() writes a message to the outboxes of the matching subscribers on this node.
  * `kind` is TOPIC_CHANNEL or TOPIC_SHARD. `current_loop` is the calling I/O thread if that thread
  * can send the messages before it sleeps, and NULL otherwise. The function takes the lock itself.
+ * It is for a client's command, and may take PATTERNS_COST_MAX_NS. Others use backlog_publish().
  * Returns: the number of receivers on all nodes. */
 uint64_t broker_publish(struct broker *b, struct loop *current_loop, enum topic_kind kind,
                         struct loom_slice channel, struct loom_slice text);
+/* broker_deliver() is the part of broker_publish() that the backlog needs. The caller has bounded
+ * the cost of the patterns. */
+void broker_deliver(struct broker *b, enum topic_kind kind, struct loom_slice channel,
+                    struct loom_slice text);
 /* broker_count_receivers() returns what broker_publish() would return, but sends nothing. */
 uint64_t broker_count_receivers(struct broker *b, enum topic_kind kind, struct loom_slice channel);
 

@@ -1,8 +1,10 @@
 /* This file implements PUBLISH and SPUBLISH, including the broadcast to other nodes, and PUBSUB. */
 #include "core/command/call.h"
+#include "core/protocol/reply_reader.h"
 #include "core/server/cmd_defs.h"
 #include "plugins/common/glob.h"
 #include "plugins/internal/common/peer_messages.h"
+#include "plugins/internal/pubsub/backlog.h"
 #include "plugins/internal/pubsub/pubsub.h"
 
 #define HEAD_BYTES 3u
@@ -16,8 +18,8 @@ int publish_receive(void *arg, struct loom_slice payload)
     size_t n = head[1] | (size_t)head[2] << 8, left = payload.len - HEAD_BYTES;
 
     if (n > left) return LOOM_E_INVALID;
-    broker_publish(arg, NULL, head[0], slice_of(head + HEAD_BYTES, n),
-                   slice_of(head + HEAD_BYTES + n, left - n));
+    backlog_publish(arg, head[0], slice_of(head + HEAD_BYTES, n),
+                    slice_of(head + HEAD_BYTES + n, left - n));
     return 0;
 }
 
@@ -70,6 +72,7 @@ static void publish_message(struct call *call, enum topic_kind kind)
         return;
     }
     publish_to_nodes(server, parts, 3);
+    backlog_flush(b);
     struct loop *current_loop = call->detached ? NULL : conn_of(call->session)->loop;
 
     reply_int(call->reply, (int64_t)broker_publish(b, current_loop, kind, channel, text));
@@ -80,32 +83,57 @@ static void run_spublish(struct call *call) { publish_message(call, TOPIC_SHARD)
 
 /* ---- PUBSUB ---------------------------------------------------------------------------------- */
 
-static void topics_list(struct call *call, enum topic_kind kind)
+static uint64_t topics_write(struct broker *b, enum topic_kind kind, struct reply *to)
 {
-    struct broker *b = broker_of(server_of(call));
-    struct glob *glob = NULL;
     const struct topic *topic;
-    uint64_t n = 0;
-
-    if (call->argc > 3) {
-        call_bad_subcommand(call, "PUBSUB");
-        return;
-    }
-    if (call->argc == 3 && (glob = glob_compile(call->argv[2], BROKER_NAME_MAX, false)) == NULL) {
-        call_failed(call, LOOM_E_NOMEM);
-        return;
-    }
-    size_t header_offset = reply_later(call->reply);
 
     pthread_mutex_lock(&b->lock);
-    LIST_FOREACH (topic, &b->all[kind], of_kind) {
-        if (glob != NULL && !glob_match(glob, topic_name(topic))) continue;
-        reply_bulk(call->reply, topic->name, topic->bytes);
-        n++;
-    }
+    LIST_FOREACH (topic, &b->all[kind], of_kind) reply_bulk(to, topic->name, topic->bytes);
+    uint64_t n = b->n_topics[kind];
+
     pthread_mutex_unlock(&b->lock);
-    reply_array_at(call->reply, header_offset, n);
+    return n;
+}
+
+/* topics_match() works on a copy of the names, because it may take too long to hold the lock. */
+static void topics_match(struct call *call, enum topic_kind kind)
+{
+    struct glob *glob = glob_compile(call->argv[2], BROKER_NAME_MAX, false);
+    struct reply names = {0};
+    uint64_t n = 0;
+
+    reply_begin(&names, 2, 0);
+    topics_write(broker_of(server_of(call)), kind, &names);
+    if (glob == NULL || names.failed) {
+        call_failed(call, LOOM_E_NOMEM);
+    } else {
+        size_t header_offset = reply_later(call->reply);
+
+        for (struct loom_slice rest = slice_of(names.at, names.bytes); rest.len > 0;) {
+            const struct loom_slice name = reply_read(&rest).text;
+
+            if (!glob_match(glob, name)) continue;
+            reply_bulk(call->reply, name.data, name.len);
+            n++;
+        }
+        reply_array_at(call->reply, header_offset, n);
+    }
+    reply_free(&names);
     glob_free(glob);
+}
+
+static void topics_list(struct call *call, enum topic_kind kind)
+{
+    if (call->argc > 3) {
+        call_bad_subcommand(call, "PUBSUB");
+    } else if (call->argc == 3) {
+        topics_match(call, kind);
+    } else {
+        size_t header_offset = reply_later(call->reply);
+
+        reply_array_at(call->reply, header_offset,
+                       topics_write(broker_of(server_of(call)), kind, call->reply));
+    }
 }
 
 /* count_for_client() counts a topic's subscribers on all nodes. A cluster-aware client asks every

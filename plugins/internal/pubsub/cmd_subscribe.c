@@ -4,6 +4,7 @@
 #include "core/server/cmd_defs.h"
 #include "core/server/conn_memory.h"
 #include "plugins/internal/acl/permissions.h"
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/pubsub/outbox.h"
 #include "plugins/internal/pubsub/pubsub.h"
 

@@ -5,6 +5,7 @@
 #include "core/base/mem_limit.h"
 #include "plugins/common/pack.h"
 #include "plugins/internal/common/peer_messages.h"
+#include "plugins/internal/pubsub/backlog.h"
 #include "plugins/internal/pubsub/broker.h"
 #include "plugins/internal/sources/api.h"
 
@@ -107,7 +108,7 @@ static void publish_on(struct broker *b, const char *kind, uint8_t db, struct lo
     at[n++] = (char)('0' + db % 10);
     n = (size_t)(stpcpy(at + n, "__:") - at);
     memcpy(at + n, tail.data, tail.len);
-    broker_publish(b, NULL, TOPIC_CHANNEL, slice_of(at, n + tail.len), text);
+    backlog_publish(b, TOPIC_CHANNEL, slice_of(at, n + tail.len), text);
     if (at != small) mem_free(MEM_BUFFER, at);
 }
 

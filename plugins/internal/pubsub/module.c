@@ -4,6 +4,7 @@
 #include "core/base/clock.h"
 #include "plugins/internal/common/peer_messages.h"
 #include "plugins/internal/pubsub/api.h"
+#include "plugins/internal/pubsub/backlog.h"
 #include "plugins/internal/pubsub/keyspace.h"
 #include "plugins/internal/pubsub/outbox.h"
 #include "plugins/internal/pubsub/pubsub.h"
@@ -98,16 +99,32 @@ static void pubsub_tick(struct server *server, uint64_t every_ms)
 {
     (void)every_ms;
     outbox_tick(server);
+    backlog_tick(broker_of(server));
     subscriber_counts_tick(counts_of(server), clock_boot_ms());
 }
 
-static void pubsub_detach(struct server *server) { subscriber_counts_detach(counts_of(server)); }
-static void pubsub_close(struct server *server) { subscriber_counts_free(counts_of(server)); }
+static int pubsub_serve(struct server *server, struct error *error)
+{
+    backlog_set_server(broker_of(server), server);
+    return keyspace_serve(server, error);
+}
+
+static void pubsub_detach(struct server *server)
+{
+    backlog_set_server(broker_of(server), NULL);
+    subscriber_counts_detach(counts_of(server));
+}
+
+static void pubsub_close(struct server *server)
+{
+    backlog_free(broker_of(server));
+    subscriber_counts_free(counts_of(server));
+}
 
 static void pubsub_announce(struct server *server, const char *channel, const char *text)
 {
-    broker_publish(broker_of(server), NULL, TOPIC_CHANNEL, slice_of(channel, strlen(channel)),
-                   slice_of(text, strlen(text)));
+    backlog_publish(broker_of(server), TOPIC_CHANNEL, slice_of(channel, strlen(channel)),
+                    slice_of(text, strlen(text)));
 }
 
 static void pubsub_client_statistics(struct statistics_reader *f)
@@ -136,10 +153,12 @@ static void pubsub_statistics(struct statistics_reader *f)
     STATISTIC(f, "pubsub_dropped_messages", LOAD_RELAXED(b->n_dropped),
               COUNTER("loomcache_pubsub_dropped_total",
                       "Number of pub/sub messages dropped because the link to another node was "
-                      "congested or memory was exhausted."));
-    STATISTIC(f, "pubsub_closed_clients", LOAD_RELAXED(b->n_disconnected),
-              COUNTER("loomcache_pubsub_closed_total",
-                      "Number of subscribers disconnected for reading too slowly."));
+                      "congested, too many waited for slow patterns, or memory was exhausted."));
+    STATISTIC(
+        f, "pubsub_closed_clients", LOAD_RELAXED(b->n_disconnected),
+        COUNTER(
+            "loomcache_pubsub_closed_total",
+            "Number of subscribers disconnected for reading too slowly, or for slow patterns."));
 }
 
 const struct module pubsub_module = {
@@ -154,7 +173,7 @@ const struct module pubsub_module = {
             {.section = STATISTICS_CLIENTS, .report = pubsub_client_statistics},
             {.section = STATISTICS_STATS, .report = pubsub_statistics},
             {0}},
-    .start = {[MODULE_ATTACH] = pubsub_attach, [MODULE_SERVE] = keyspace_serve},
+    .start = {[MODULE_ATTACH] = pubsub_attach, [MODULE_SERVE] = pubsub_serve},
     .stop = {[MODULE_DETACH] = pubsub_detach, [MODULE_CLOSE] = pubsub_close},
     .tick = pubsub_tick,
     .client = &subscriber_ops,

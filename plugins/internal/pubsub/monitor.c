@@ -7,6 +7,7 @@
 
 #include "core/server/cmd_defs.h"
 #include "plugins/internal/common/peer_messages.h"
+#include "plugins/internal/pubsub/backlog.h"
 #include "plugins/internal/pubsub/outbox.h"
 #include "plugins/internal/pubsub/pubsub.h"
 
@@ -64,12 +65,11 @@ static void line_write(struct reply *line, const struct call *call, const char *
     reply_raw(line, "\r\n", 2);
 }
 
-/* line.data is NULL if the line could not be built. */
+/* line.data is NULL if the line could not be built. The function releases the broker's lock. */
 static void monitors_deliver(struct broker *b, struct loom_slice line)
 {
     struct subscriber *s = NULL;
 
-    pthread_mutex_lock(&b->lock);
     LIST_FOREACH (s, &b->monitors, of_monitors) {
         struct reply *out = outbox_open(b, s);
 
@@ -85,6 +85,7 @@ static void monitors_show(const struct call *call, const char *origin)
     struct reply line = {0};
 
     line_write(&line, call, origin);
+    pthread_mutex_lock(&broker_of(server_of(call))->lock);
     monitors_deliver(broker_of(server_of(call)),
                      slice_of(line.failed ? NULL : line.at, line.bytes));
     reply_free(&line);
@@ -109,7 +110,7 @@ int monitor_receive(void *broker, struct loom_slice line)
         memchr(line.data, '\n', line.len) != line.data + line.len - 1 ||
         line.data[line.len - 2] != '\r')
         return LOOM_E_INVALID;
-    monitors_deliver(broker, line);
+    if (backlog_try_lock(broker)) monitors_deliver(broker, line);
     return 0;
 }
 

@@ -32,8 +32,17 @@ void outbox_move(struct subscriber *s, struct reply *to)
     outbox_discard(s);
 }
 
-static void outbox_disconnect(struct broker *b, struct conn *conn)
+static void outbox_disconnect(struct broker *b, struct conn *conn, bool is_too_costly)
 {
+    if (is_too_costly) {
+        LOG_WARN("pubsub",
+                 "subscriber patterns too slow: closing client %" PRIu64
+                 ", because matching its patterns would hold up the node. Use fewer or shorter "
+                 "patterns, or begin them with a literal prefix",
+                 conn->session.id);
+        conn_close(conn, "its patterns are too slow");
+        return;
+    }
     if (LOAD_RELAXED(conn->evicted_kib) != 0) {
         conn_memory_evict(conn);
         return;
@@ -93,6 +102,7 @@ static bool outbox_send_next(struct broker *b, struct mailbox *mailbox)
     pthread_mutex_lock(&b->lock);
     struct subscriber *s = LIST_FIRST(&mailbox->sending);
     struct reply pushes = {0};
+    bool is_too_costly = s != NULL && s->is_too_costly;
 
     if (s != NULL) {
         /* Take the socket back, so that no borrower can send later messages before these. */
@@ -108,8 +118,8 @@ static bool outbox_send_next(struct broker *b, struct mailbox *mailbox)
     /* Closing the connection frees s, so s must not be used below. */
     struct conn *conn = s->conn;
 
-    if (pushes.failed != REPLY_NO_FAILURE) {
-        outbox_disconnect(b, conn);
+    if (pushes.failed != REPLY_NO_FAILURE || is_too_costly) {
+        outbox_disconnect(b, conn, is_too_costly);
     } else if (conn->closing == CONN_OPEN && conn_begin_reply(conn)) {
         reply_move_rest(&conn->loop->reply, &pushes, 0);
         conn_send_reply(conn, false);
@@ -193,6 +203,12 @@ struct reply *outbox_open(struct broker *b, struct subscriber *s)
     outbox_empty_if_evicted(s);
     s->outbox.proto = LOAD_RELAXED(conn->session.proto);
     return &s->outbox;
+}
+
+void outbox_fail(struct broker *b, struct subscriber *s)
+{
+    outbox_open(b, s)->failed = REPLY_OVER_LIMIT;
+    outbox_wake(b, s->conn->loop);
 }
 
 /* may_borrow() returns true if the mailbox has only a few ready subscribers and all their sockets

@@ -19,6 +19,8 @@
 /* outbox_open() returns the buffer for the subscriber's next messages and schedules their delivery.
  * If the client is over its limit, the buffer is in the failed state and discards all writes. */
 struct reply *outbox_open(struct broker *b, struct subscriber *s);
+/* outbox_fail() makes the subscriber's thread close the connection. */
+void outbox_fail(struct broker *b, struct subscriber *s);
 /* outbox_charge() charges the subscriber for what has been written there. n_sharing subscribers pay
  * for each large message together. It returns true if it may have freed any subscriber's outbox. */
 bool outbox_charge(struct broker *b, struct subscriber *s, uint32_t n_sharing);

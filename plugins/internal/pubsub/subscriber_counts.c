@@ -5,6 +5,7 @@
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 #include "plugins/common/pack.h"
+#include "plugins/internal/pubsub/backlog.h"
 
 #define DIGEST_INTERVAL_MS 1000u
 #define STEP_TOPICS 4096u /* Maximum number of counts that are resent or removed in one tick. */
@@ -267,7 +268,7 @@ int subscriber_counts_receive(struct subscriber_counts *c, struct loom_slice pay
     int rc = 0;
 
     if (u.bad || id == 0) return LOOM_E_INVALID;
-    pthread_mutex_lock(&c->broker->lock);
+    if (!backlog_try_lock(c->broker)) return 0; /* A later digest reveals the lost frame. */
     struct counts_node *at = type != COUNTS_FRAME_RESYNC ? node_get(c, id) : NULL;
 
     if (type == COUNTS_FRAME_RESYNC && !c->in_round && c->cluster != NULL) round_begin(c);

@@ -4,6 +4,7 @@
 #include "core/base/clock.h"
 #include "core/command/unit.h"
 #include "plugins/common/pack.h"
+#include "plugins/internal/common/reply_helpers.h"
 
 #define SHOWN_WORDS 8u
 #define SHOWN_BYTES 128u
@@ -44,7 +45,7 @@ static void kill_script(struct slow_unit *slow, void *arg)
     const struct node_scripts *wanted = arg;
 
     if (slow->can_stop && slow->id <= wanted->newest_id && (wanted->killable >> slow->kind & 1))
-        slow->is_killed = true;
+        STORE_RELAXED(slow->is_killed, true);
 }
 
 bool busy_is_running(void) { return own_scripts().kinds != 0; }

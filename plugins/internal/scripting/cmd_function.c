@@ -11,6 +11,7 @@
 #include "plugins/common/glob.h"
 #include "plugins/common/rdb.h"
 #include "plugins/internal/common/command_properties.h"
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/scripting/functions.h"
 #include "plugins/internal/scripting/scripting.h"
 

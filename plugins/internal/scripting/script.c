@@ -49,6 +49,11 @@ static int script_poll(struct loom_script *script)
     return stop != UNIT_RUNS ? script_stop(script_run_of(script), stop) : 0;
 }
 
+static bool script_must_stop(struct loom_script *script)
+{
+    return script_run_of(script)->has_ended || unit_must_stop();
+}
+
 static void script_roll_back(struct loom_script *script)
 {
     const struct unit *unit = &script_run_of(script)->unit;
@@ -219,6 +224,7 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set,
                                        .command_exists = script_has_command,
                                        .acl_check = script_may_call,
                                        .poll = script_poll,
+                                       .must_stop = script_must_stop,
                                        .seed = script_reseed,
                                        .log = script_log,
                                        .roll_back = script_roll_back,

@@ -12,6 +12,7 @@
 #include "plugins/command/common/rdb_value.h"
 #include "plugins/common/array_sort.h"
 #include "plugins/common/rdb.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/common/script_scope.h"
 #include "plugins/internal/sort/sort.h"
@@ -24,7 +25,6 @@ enum input_kind { INPUT_NONE, INPUT_LIST, INPUT_SET, INPUT_SORTED_SET };
  * An input_*() function that returns false has replaced the call's reply with an error.
  * Thread: the thread that runs the call. */
 struct sort_input {
-    uint32_t n_lookups;
     struct call *call;
     enum input_kind kind;
     uint64_t n_elements;
@@ -112,7 +112,7 @@ static bool sort_parse(struct call *call, struct sort *s)
 
 /* ---- reading the input ----------------------------------------------------------------------- */
 
-#define POLL_LOOKUPS 256u /* SORT polls for a timeout after this many patterns. */
+#define LOOKUP_WORK_BYTES 4096u
 #define WORD(text) {text, sizeof text - 1}
 
 /* input_fail() replies with the error text, or with the out-of-memory error if text is NULL. It
@@ -257,7 +257,7 @@ static bool input_lookup(struct sort_input *s, struct loom_slice pattern, struct
     const char *star = memchr(pattern.data, '*', pattern.len), *end = pattern.data + pattern.len;
     struct loom_slice field = {NULL, 0};
 
-    if (++s->n_lookups % POLL_LOOKUPS == 0 && unit_poll() != UNIT_RUNS) return false;
+    if (unit_charge(LOOKUP_WORK_BYTES + pattern.len + element.len + s->view.bytes)) return false;
     value_release(&s->view);
     s->view = (struct value_view){0};
     *ret = slice_is(pattern, "#") ? element : field;
@@ -365,8 +365,11 @@ static bool sort_arrange(struct sort *s)
         s->items[i] = (struct sort_item){.element = input_next(&s->input), .weight_at = NO_WEIGHT};
         if (!s->unsorted && !sort_weigh(s, &s->items[i])) return false;
     }
-    if (!s->unsorted) array_sort_with(s->items, n, sizeof *s->items, sort_compare, s->weights.at);
-    return true;
+    const struct array_order order = {sizeof *s->items, .compare_with = sort_compare,
+                                      .arg = s->weights.at, .charge = charge_unit};
+
+    if (!s->unsorted) array_introsort(order, (char *)s->items, n);
+    return !unit_charge(0);
 }
 
 /* ---- the result ------------------------------------------------------------------------------ */
@@ -428,7 +431,7 @@ static void sort_reply(struct sort *s)
     }
     for (uint64_t i = first; i < first + count; i++)
         if (!sort_put_item(s, s->items[s->descending ? n - 1 - i : i].element)) return;
-    if (s->store != 0 && unit_poll() == UNIT_RUNS) sort_store(s, n_values);
+    if (s->store != 0) sort_store(s, n_values);
 }
 
 static void run_sort(struct call *call)

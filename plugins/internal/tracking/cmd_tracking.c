@@ -3,6 +3,7 @@
 #include "core/base/mem.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/conn_requests.h"
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/tracking/tracking.h"
 
 /* Number of tracked keys that are removed before the lock is released for other threads. */

@@ -7,6 +7,7 @@
  * record. */
 #include "core/base/mem_limit.h"
 #include "core/server/conn_suspend.h"
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/tracking/tracking.h"
 
 /* Size limit of a receiver's buffer. On overflow, its records are replaced by one invalidation of

@@ -14,6 +14,7 @@
 #include "core/server/cmd_defs.h"
 #include "plugins/common/array_sort.h"
 #include "plugins/internal/common/disk.h"
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/wal/files/copy_watch.h"
 #include "plugins/internal/wal/state/node.h"
 #include "plugins/internal/wal/state/sequencer.h"

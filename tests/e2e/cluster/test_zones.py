@@ -249,9 +249,7 @@ def test_readonly_sees_a_write_within_5_ms(scene):
 
 
 def cpu_seconds(cluster):
-    fields = [pathlib.Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(")")[2].split()
-              for node in cluster.nodes if node is not None]
-    return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK")
+    return sum(node.cpu_s() for node in cluster.nodes if node is not None)
 
 
 @pytest.mark.elections("2s")

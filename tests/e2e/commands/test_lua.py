@@ -43,24 +43,19 @@ SLOW_IN_LUA = [
 ]
 
 
-def cpu_s(node):
-    fields = pathlib.Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
 @pytest.mark.slow
 def test_slow_code_stops_within_a_second_of_cpu_time(scene):
     node = scene.node(server__threads=1, server__script_busy_after="1ms")
     runner, other = node.wire(), node.wire()
     assert runner.ask("PING") == other.ask("PING") == "PONG"
     for script in SLOW:
-        start_s = cpu_s(node)
+        start_s = node.cpu_s()
         runner.send(command("EVAL", script, 0))
-        until(lambda start_s=start_s: cpu_s(node) > start_s + 0.15, "the script to reach its slow part")
-        start_s = cpu_s(node)
+        until(lambda start_s=start_s: node.cpu_s() > start_s + 0.15, "the script to reach its slow part")
+        start_s = node.cpu_s()
         assert other.ask("SCRIPT", "KILL") == "OK", script
         assert "killed" in runner.reply(), script
-        assert cpu_s(node) < start_s + 1, script
+        assert node.cpu_s() < start_s + 1, script
     assert runner.ask("EVAL", "return 1", 0) == 1
 
 
@@ -68,17 +63,19 @@ def test_slow_code_stops_within_a_second_of_cpu_time(scene):
 def test_slow_c_code_of_lua_itself_is_stopped(scene):
     if "thread" in where.sanitized():
         pytest.skip("the thread sanitizer does not let a signal handler abort a script")
-    node = scene.node(server__threads=1, server__script_busy_after="1ms")
+    node = scene.node(server__threads=1, server__script_busy_after="1ms", server__command_timeout="2s")
     runner, other = node.wire(), node.wire()
     assert runner.ask("PING") == other.ask("PING") == "PONG"
     for i, script in enumerate(SLOW_IN_LUA):
         runner.send(command("EVAL", script % f"redis.call('set', 'k', 1) redis.log(3, 'slow part {i}')", 0))
         node.wait_log(f"slow part {i}")
-        start_s = cpu_s(node)
-        until(lambda start_s=start_s: cpu_s(node) > start_s + 0.1, "the script to be in its slow part")
-        start_s = cpu_s(node)
-        assert other.ask("SCRIPT", "KILL") == "OK" and "killed" in runner.reply(), script
-        assert cpu_s(node) < start_s + 1 and runner.ask("EXISTS", "k") == 0, script
+        start_s = node.cpu_s()
+        until(lambda start_s=start_s: node.cpu_s() > start_s + 0.1 or runner.is_over(), "its slow part")
+        other.send(command("PING"))
+        assert "command_timeout" in runner.reply() and node.cpu_s() < start_s + 3, script
+        assert other.reply() == "PONG", "a signal handler has replied -BUSY"
+        assert runner.ask("EXISTS", "k") == 0
+    assert runner.ask("CONFIG", "SET", "server.command_timeout", "30s") == "OK"
     # The first collection with this __mode comes after the function has returned.
     function = f"function() {TABLES} collectgarbage() kept, meta.__mode = t, mode end"
     assert runner.ask("FUNCTION", "LOAD", f"#!lua name=l\nlocal kept redis.register_function('f', {function})") == b"l"
@@ -86,9 +83,9 @@ def test_slow_c_code_of_lua_itself_is_stopped(scene):
 
 
 def cost_s(node, wire, requests):
-    start_s = cpu_s(node)
+    start_s = node.cpu_s()
     wire.send(b"".join(requests))
-    return [wire.reply() for _ in requests][-1], cpu_s(node) - start_s
+    return [wire.reply() for _ in requests][-1], node.cpu_s() - start_s
 
 
 @pytest.mark.slow

@@ -6,7 +6,7 @@ import threading
 import pytest
 import redis
 
-from kit.cluster import Cluster
+from kit.cluster import Cluster, lead
 from kit.durable import Durable
 from kit.network import Network
 from kit.until import until
@@ -120,6 +120,48 @@ def test_a_slow_subscriber_is_closed_and_an_idle_one_is_not(scene):
         assert wire.ask("CLIENT", "KILL", "TYPE", "pubsub") == 1 and quick.is_closed()
         until(lambda: wire.info()["pubsub_channels"] == 0, "its channel to go")
         assert "too long" in wire.ask("SUBSCRIBE", "x" * 65_536) and "too long" in wire.ask("PUBLISH", "x" * 65_536, "")
+
+
+def subscribed_to_patterns(node, patterns):
+    wire = node.wire()
+    wire.send(command("PSUBSCRIBE", *patterns))
+    assert [wire.reply() for _ in patterns][-1][2] == len(patterns)
+    return wire
+
+
+def test_only_the_subscriber_with_slow_patterns_is_closed(scene):
+    node = scene.node()
+    slow = subscribed_to_patterns(node, ["*" + "?" * 30_000 + f"b{i}*" for i in range(20)])
+    modest = subscribed_to_patterns(node, ["*a?a*", "*b*"])
+    assert node.wire().ask("PUBLISH", "aaa", "short") == 1 and slow.ask("PING") == [b"pong", b""]
+    assert node.wire().ask("PUBLISH", "a" * 65_000, "long") == 1 and slow.is_closed()
+    assert [modest.reply()[3] for _ in range(2)] == [b"short", b"long"]
+    node.wait_log("subscriber patterns too slow")
+
+
+def test_events_that_wait_for_many_patterns_keep_their_order(scene):
+    """Together they take longer than a thread may match at once, so most go through the backlog."""
+    node = scene.node(server__keyspace_events="K$")
+    wire, listener = node.wire(), subscribed_to_patterns(node, ["*"] + [f"*-{i}" for i in range(5000)])
+    wire.send(command("MSET", *(word for i in range(2000) for word in (i, "v"))) + command("PUBLISH", "last", ""))
+    assert [wire.reply(), wire.reply()] == ["OK", 1]
+    assert [listener.reply()[2].split(b":")[-1] for _ in range(2001)] == [b"%d" % i for i in range(2000)] + [b"last"]
+
+
+@pytest.mark.slow
+@pytest.mark.elections("1s")
+def test_a_flood_of_slow_messages_causes_no_election(scene):
+    """Each message takes about 20 ms at the leader, and they reach it all at once when the transaction commits."""
+    cluster = Cluster(scene, server__threads=2, server__command_timeout=0, server__script_busy_after=0).start_all().calm()
+    lead(cluster, 0)
+    terms = cluster.status(1)["terms"]
+    listener = subscribed_to_patterns(cluster.nodes[0], ["*" + "?" * 20_000 + "b*", "end"])
+    script = "for i = 1, 80 do redis.call('publish', ARGV[1], '') end redis.call('publish', 'end', '')"
+    assert cluster.nodes[1].wire().ask("EVAL", script, 1, "k", "a" * 65_000) is None
+    assert cluster.nodes[2].wire().ask("SET", "k", 1) == "OK"
+    assert listener.reply()[2] == b"end"
+    assert [cluster.status(i)["terms"] for i in range(3)] == [terms] * 3
+    cluster.stop_all()
 
 
 @pytest.mark.long

@@ -8,7 +8,6 @@ import pytest
 
 from kit.cluster import Cluster
 from kit.durable import Durable
-from kit.plugins import stack
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -62,10 +61,9 @@ def check_rollbacks(nodes):
     assert "script aborted" in wire.ask("EVAL", WRITES + "string.rep('x', 3e8)", 0) and is_unchanged(wire)
     assert wire.ask("SADD", "set", *range(5000)) == wire.ask("ZUNIONSTORE", "zset", 1, "set") == 5000
     assert wire.ask("PFADD", "sketch", *range(5000)) == wire.ask("SADD", "long", "a" * 400_000) == 1
-    assert wire.ask("SSCAN", "long", 0, "MATCH", "*" + "?" * 200_000 + "b*").startswith("ERR pattern is too long")
     configure(nodes, "server.command_timeout", "50ms")
     for words in (("EVAL", ENDLESS, 0), ("EVAL_RO", "while true do end", 0), slow_bitop,
-                  ("PFMERGE", "out", *["sketch"] * 2 * n),
+                  ("SSCAN", "long", 0, "MATCH", "*" + "?" * 200_000 + "b*"), ("PFMERGE", "out", *["sketch"] * 2 * n),
                   ("SUNIONSTORE", "out", *["set"] * n), ("ZINTERSTORE", "out", n, *["zset"] * n),
                   ("SORT", "set", *["GET", "k*"] * 20_000, "STORE", "out")):
         said = wire.ask(*words)
@@ -236,24 +234,6 @@ def test_a_command_that_is_read_together_with_a_script_is_answered(scene):
     assert other.reply().split()[0] in ("BUSY", "PONG")
     until(lambda: other.ask("SCRIPT", "KILL") == "OK", "the kill")
     assert "killed by user" in runner.reply() and other.ask("PING") == "PONG"
-
-
-@pytest.mark.slow
-@pytest.mark.elections("2s")
-@pytest.mark.pause_points
-def test_a_stuck_script_is_not_repeated_and_its_node_gives_up(scene, pauses):
-    """The node has a plugin of a third party, which might never return."""
-    cluster, (leader, origin, third) = start_cluster(scene, server__command_timeout="500ms", env=pauses.env,
-                                                     **stack("stack"))
-    runner, other = origin.wire(limit_s=60), third.wire(limit_s=60)
-    assert runner.ask("SET", "k", "kept") == "OK"
-    with pauses.at("pause-script-after-log"):
-        runner.send(command("EVAL", "redis.call('del', 'k') redis.log(redis.LOG_DEBUG, '')", 0))
-        assert runner.reply().startswith("TRYAGAIN the command had no effect") and other.ask("GET", "k") == b"kept"
-        leader.wait_log("Handing over group 0")
-        until(lambda: leader.process.poll() is not None, "the old leader to exit")
-    assert "twice server.command_timeout" in leader.log() and leader.process.returncode == 4
-    leader.kill()
 
 
 @pytest.mark.slow

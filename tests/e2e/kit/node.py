@@ -1,6 +1,7 @@
 """This module controls one loomcache process: it starts it, connects to it, stops it and reads its output."""
 import contextlib
 import os
+import pathlib
 import signal
 import socket
 import subprocess
@@ -102,6 +103,11 @@ class Node:
         check_log(self.log())
 
     # --- output and connections ---
+
+    def cpu_s(self, with_kernel=True):
+        """Returns the CPU time that the process has used."""
+        fields = pathlib.Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + with_kernel * int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
     def log(self):
         return self.err_path.read_text(errors="replace")

@@ -108,13 +108,13 @@ def run_out_of_descriptors(node, write):
     """Exhausts the node's file descriptors. write(wires) performs the clients' work during that time."""
     wires, others = takes_all_descriptors(node)
     assert len(wires) > 10, len(wires)
-    began = cpu_seconds(node)
+    began = node.cpu_s()
     for _ in range(20):
         try:
             node.wire().ask("PING")  # This may succeed, because incomplete requests time out after a few seconds.
         except (Closed, ConnectionError):
             pass
-    assert cpu_seconds(node) - began < 1, "it spins"
+    assert node.cpu_s() - began < 1, "it spins"
     write(wires)
     for one in [*wires[5:], *others]:
         one.close()
@@ -155,12 +155,6 @@ def test_out_of_descriptors_with_a_log(scene):
     durable.restart(prefix=())
     with durable.node.wire() as wire:
         assert all(wire.ask("GET", key) == value for key, value in kept.items())
-
-
-def cpu_seconds(node):
-    with open(f"/proc/{node.process.pid}/stat", encoding="ascii") as stat:
-        fields = stat.read().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / 100
 
 
 def test_argument_limits(scene):

@@ -12,6 +12,7 @@
 #include "plugins/internal/cluster/placement/ring.h"
 #include "plugins/internal/cluster/settings/settings.h"
 #include "plugins/internal/cluster/snapshot/install.h"
+#include "plugins/internal/common/reply_helpers.h"
 
 #define INSTALLS_SHOWN 8
 

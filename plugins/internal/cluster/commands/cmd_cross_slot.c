@@ -13,6 +13,7 @@
 #include "core/server/survey.h"
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/options.h"
+#include "plugins/internal/common/reply_helpers.h"
 
 void cross_slot_surveyed(struct server *server, struct loom_slice question, struct text *answer)
 {

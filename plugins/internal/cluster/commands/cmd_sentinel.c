@@ -15,6 +15,7 @@
 #include "core/server/conn.h"
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/options.h"
+#include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/pubsub/api.h"
 
 /* The data from which one SENTINEL command is answered. */

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "plugins/internal/cluster/commands/topology.h"
+#include "plugins/internal/common/reply_helpers.h"
 
 /* A contiguous range of slots that have the same leader and the same replicas. */
 struct range {

@@ -16,6 +16,7 @@
 
 #define POLL_MS 50u
 #define HANDOVER_AFTER_MS 1000u
+#define STUCK_FORGET_MS 500u
 /* A longer gap between two polls means that the process was suspended. The rest is not counted. */
 #define GAP_MAX_MS 1000u
 
@@ -169,27 +170,25 @@ static uint64_t successor_of(struct group *group, uint64_t ms)
     return id != 0 && peer_reachable(peer_of_id(cluster_of(group), id)) ? id : 0;
 }
 
-/* may_never_return() returns true if the running command can reach the code of a third party. A
- * bundled command ends by itself, and a client must not be able to stop a node with a slow one. */
-static bool may_never_return(const char *name)
+/* may_never_return() returns true if the thread is in the code of a third party's command. Bundled
+ * code ends by itself, and a client must not be able to stop a node with a slow command. */
+static bool may_never_return(const struct running_command *running)
 {
-    const struct command *command = command_find(slice_of(name, strcspn(name, "|")));
-
-    return command != NULL && epoch_set_at(EPOCH_OWN_SET + 1) != NULL &&
-           (command->set != EPOCH_OWN_SET || command->api_def == NULL ||
-            (command->flags & COMMAND_SCRIPT));
+    return LOAD_RELAXED(LOAD_RELAXED(running->executor)->n_in_plugin) != 0;
 }
 
-static void give_up_group(struct cluster *c, struct group *group, const char *name, uint64_t ms,
-                          uint64_t now_ms)
+static void give_up_group(struct cluster *c, struct group *group,
+                          const struct running_command *running, uint64_t ms, uint64_t now_ms)
 {
+    const char *name = LOAD_RELAXED(running->name);
     uint64_t timeout_ms = LOAD_RELAXED(unit_limits.timeout_ms);
     struct error error;
 
     if (timeout_ms == 0 || ms < timeout_ms + HANDOVER_AFTER_MS) return;
     bool is_overdue = ms >= 2 * timeout_ms && ms >= timeout_ms + 3 * HANDOVER_AFTER_MS;
 
-    if (is_overdue && !may_never_return(name)) {
+    c->groups->stuck_until_ms = now_ms + STUCK_FORGET_MS;
+    if (is_overdue && !may_never_return(running)) {
         LOG_WARN("cluster",
                  "command does not return: %s has run in group %u for %" PRIu64
                  " ms. The node waits for it",
@@ -226,7 +225,7 @@ uint64_t slow_command_poll(struct cluster *c, struct group *group, uint64_t now_
 
     pthread_mutex_unlock(&group->lock);
     if (leads && watch->batch_ms >= FORWARD_SLOW_MS) announce_slow_batch(c, group, now_ms);
-    give_up_group(c, group, LOAD_RELAXED(group->worker.command_name), watch->command_ms, now_ms);
+    give_up_group(c, group, &group->worker.running, watch->command_ms, now_ms);
     return now_ms + POLL_MS;
 }
 
@@ -243,7 +242,7 @@ static void watch_read(struct cluster *c, struct queue_reads *reads, uint64_t no
     struct group *group = cluster_group_at(c, LOAD_RELAXED(reads->group));
 
     if (member_leads(group)) announce_slow(c, group, 0, 0, now_ms);
-    give_up_group(c, group, LOAD_RELAXED(reads->command_name), reads->command_ms, now_ms);
+    give_up_group(c, group, &reads->running, reads->command_ms, now_ms);
 }
 
 uint64_t slow_command_poll_reads(struct cluster *c, uint64_t now_ms)

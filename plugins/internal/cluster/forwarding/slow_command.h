@@ -8,8 +8,10 @@
  *                           have been the cause. Its client gets the kept reply or -TRYAGAIN.
  *   script_busy_after       Other requests for the group get -BUSY.
  *   command_timeout + 1 s   The command has ignored its interruption (core/command/unit.h), or has
- *                           no undo. The node hands the group over.
- *   2 x command_timeout     The node exits. The command is not in the log, so a restart is clean.
+ *                           no undo. The node hands the group over, and reports that it is stuck,
+ *                           so that no group comes back (membership/fitness.h).
+ *   2 x command_timeout     The node exits if it is in a third party's command. That command is not
+ *                           in the log, so a restart is clean.
  *
  * A read on its client's thread (local_reads.h) can keep that thread from becoming a worker. It is
  * therefore announced like a batch, and the last two steps apply to it.

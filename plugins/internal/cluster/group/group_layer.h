@@ -58,6 +58,9 @@ struct group_layer {
     struct read_report *read_report; /* READONLY reads to report to leaders (read_report.c). */
     /* The smallest size of the data since memory ran out, or 0 (relaxed atomic). */
     uint64_t shortage_start_bytes;
+    /* Until this time, a command of this node counts as stuck (forwarding/slow_command.h). Only the
+     * cluster thread uses it. */
+    uint64_t stuck_until_ms;
     uint64_t n_elections, n_reads_index; /* Statistics counters (atomic). */
 };
 

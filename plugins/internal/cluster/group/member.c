@@ -265,6 +265,9 @@ static int member_step(struct group *group, struct peer *peer, const struct mess
     int rc;
 
     if (owes_a_lease(group, in, now_ms) || m->split.is_halving) return 0;
+    /* A stuck node takes no group over. It still campaigns, because its log may be the longest. */
+    if (in->message.kind == RAFT_TIMEOUT_NOW && now_ms < cluster_of(group)->groups->stuck_until_ms)
+        return 0;
     /* The start of the log belongs to a wider range, so only a snapshot fits. */
     if (group->depth > 0 && raft_has_first_entry(&in->message)) return 0;
     rc = member_check(group, peer, &in->message, error);

@@ -94,6 +94,11 @@ int cluster_transfer(struct cluster *c, uint32_t group, const char *name, struct
             name);
     const struct fitness_report target = fitness_of(c, to), present = fitness_of(c, leader);
 
+    if (target.is_stuck)
+        return error_set(error, LOOM_E_STATE,
+                         "cannot transfer leadership of group %u: a command on '%s' does not "
+                         "return. Wait for it, or restart that node",
+                         group, name);
     if (target.is_on_probation && fitness_penalty(&target) > fitness_penalty(&present))
         return error_set(error, LOOM_E_STATE,
                          "cannot transfer leadership of group %u: '%s' reaches fewer members or "

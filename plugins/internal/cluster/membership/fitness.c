@@ -12,15 +12,17 @@ uint64_t fitness_encode(const struct cluster *c)
 {
     const struct fitness_report *r = &c->membership->fitness.own;
 
-    return (uint64_t)r->is_withdrawn << 41 | (uint64_t)r->is_on_probation << 40 |
-           (uint64_t)r->n_unserved << 24 | (uint64_t)r->n_databases << 16 | fitness_penalty(r);
+    return (uint64_t)r->is_stuck << 42 | (uint64_t)r->is_withdrawn << 41 |
+           (uint64_t)r->is_on_probation << 40 | (uint64_t)r->n_unserved << 24 |
+           (uint64_t)r->n_databases << 16 | (uint64_t)r->n_unreachable << 8 | r->n_leader_sources;
 }
 
 void fitness_receive(struct cluster *c, const struct peer *peer, uint64_t encoded)
 {
     pthread_mutex_lock(&c->lock);
     c->membership->fitness.peers[peer->index] =
-        (struct fitness_report){.is_withdrawn = encoded >> 41 & 1,
+        (struct fitness_report){.is_stuck = encoded >> 42 & 1,
+                                .is_withdrawn = encoded >> 41 & 1,
                                 .is_on_probation = encoded >> 40 & 1,
                                 .n_unserved = (uint16_t)(encoded >> 24),
                                 .n_databases = (uint8_t)(encoded >> 16),
@@ -129,7 +131,7 @@ static void log_changes(const struct cluster *c, const struct fitness_report *ol
 {
     const struct fitness_report *own = &c->membership->fitness.own;
 
-    if (own->is_on_probation && !old->is_on_probation)
+    if (own->is_on_probation && !old->is_on_probation && !own->is_stuck)
         LOG_WARN("cluster",
                  "node impaired: it cannot reach %u members and cannot serve %u sources, while "
                  "another member can do more. Run loomctl doctor",
@@ -154,6 +156,7 @@ bool fitness_tick(struct cluster *c, uint64_t now_ms)
     cluster_view(c, &view);
     pthread_mutex_lock(&c->lock);
     f->ran_ms = now_ms;
+    f->own.is_stuck = now_ms < c->groups->stuck_until_ms;
     measure_own(c, &view);
     compare_penalties(c, step_ms, now_ms);
     compare_shortfalls(c, step_ms);

@@ -1,7 +1,7 @@
 /* Each node reports what it cannot do, and compares that with the reports of the other members. A
  * fault that affects all of them, such as a dead node, therefore changes nothing.
  *
- * - The penalty counts the members that a node cannot reach, and then the sources that it cannot
+ * - The penalty is highest if a command is stuck (forwarding/slow_command.h). It then counts the members that a node cannot reach, and then the sources that it cannot
  *   serve as a leader. A leader yields to a voter whose penalty stays lower (plan.h). The node is
  *   then on probation, and is not the preferred leader of any group.
  * - The shortfall counts the data groups that a node cannot serve, and then the databases that it
@@ -36,7 +36,7 @@ struct node_faults {
 struct fitness_report {
     uint8_t n_unreachable, n_leader_sources, n_databases;
     uint16_t n_unserved; /* UINT16_MAX if the node serves no group. */
-    bool is_on_probation, is_withdrawn;
+    bool is_stuck, is_on_probation, is_withdrawn;
 };
 
 /* The cluster thread and fitness_set_faults() write this struct while they hold cluster->lock. */
@@ -53,7 +53,8 @@ struct fitness {
 
 static inline uint32_t fitness_penalty(const struct fitness_report *report)
 {
-    return (uint32_t)report->n_unreachable << 8 | report->n_leader_sources;
+    return (uint32_t)report->is_stuck << 16 | (uint32_t)report->n_unreachable << 8 |
+           report->n_leader_sources;
 }
 
 /* fitness_tick() updates this node's report. It returns true if the peers must get it soon. */

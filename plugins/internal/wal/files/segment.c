@@ -190,7 +190,7 @@ int segment_list(struct disk *disk, const char *dir, uint64_t **ret_numbers, siz
                          "cannot list data directory %s: %s", dir, strerror(-rc));
     }
     if (listing.n > 0)
-        array_sort(listing.numbers, listing.n, sizeof *listing.numbers, bytes_compare_u64);
+        array_sort(listing.numbers, listing.n, sizeof *listing.numbers, array_compare_u64);
     *ret_numbers = listing.numbers;
     *ret_n = listing.n;
     return 0;

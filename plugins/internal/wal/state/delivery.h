@@ -30,7 +30,7 @@ struct queue_reads {
     uint64_t last_ticket;
     /* These atomic members describe the running read, as in struct worker. */
     uint64_t n_steps;
-    const char *command_name;
+    struct running_command running;
     uint16_t group;
     uint64_t polled_steps, command_ms; /* The cluster thread owns these (slow_command.h). */
     /* The requests of one client for one group that are out: the waiting reads, and all others.

@@ -81,6 +81,12 @@ struct size_samples {
     } all[SIZE_SAMPLES];
 };
 
+/* These relaxed atomics describe the command that a thread runs, or has run last. */
+struct running_command {
+    const char *name;
+    const struct executor *executor;
+};
+
 /* This struct says which thread may change a group's data (write/worker.h). */
 struct worker {
     bool is_active;
@@ -92,7 +98,7 @@ struct worker {
      * rises before and after each command, so it is odd while one runs. origin_node is 0 unless the
      * command comes from a peer and is not a fast one. */
     uint64_t n_steps, origin_node, origin_number;
-    const char *command_name;
+    struct running_command running;
 };
 
 #define GROUP_CLIENT_SLOTS 512u

@@ -319,7 +319,8 @@ bool request_read_if(struct submit_queue *queue, struct request *request, uint64
     uint64_t start_ns = execute_timer_start(call.executor, request->command);
     bool was_refusable = mem_set_refusable(true);
 
-    STORE_RELAXED(queue->reads.command_name, request->command->name);
+    STORE_RELAXED(queue->reads.running.name, request->command->name);
+    STORE_RELAXED(queue->reads.running.executor, queue->executor);
     STORE_RELAXED(queue->reads.group, request->group);
     __atomic_store_n(&queue->reads.n_steps, queue->reads.n_steps + 1, __ATOMIC_RELEASE);
     PAUSE_POINT("pause-local-read");

@@ -203,7 +203,7 @@ static void show_request(struct worker *worker, const struct request *request)
                      __ATOMIC_RELEASE);
     __atomic_store_n(&worker->origin_number, request_is_numbered(request) ? request->number : 0,
                      __ATOMIC_RELEASE);
-    STORE_RELAXED(worker->command_name,
+    STORE_RELAXED(worker->running.name,
                   request->command != NULL ? request->command->name : "upload");
     __atomic_store_n(&worker->n_steps, worker->n_steps + 1, __ATOMIC_RELEASE);
 }
@@ -220,6 +220,7 @@ struct request *write_batch_execute(struct submit_queue *queue, struct group *gr
     if (group->stage.first != NULL) stage_expire(&group->stage, batch->start_ms);
     batch->staged_bytes = group->stage.bytes;
     queue->executor->epochs = &batch->epochs;
+    STORE_RELAXED(group->worker.running.executor, queue->executor);
     for (uint32_t n = 0; requests != NULL && !fx->has_failed &&
                          effects_bytes(fx) + fx->flushed_bytes + batch->bytes < most_bytes;
          n++) {

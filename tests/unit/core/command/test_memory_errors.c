@@ -1,16 +1,19 @@
 /* This file proves that a memory error means that nothing happened. It runs each write of tests/command-examples.txt on
  * values of every shape, in memory and with a log, and fails each allocation in turn. The outcome must be that of the
- * run without a failure, or the memory error with unchanged data and no keyspace event. The environment variable
+ * run without a failure, or the memory error with unchanged data and no keyspace event. It proves the same for a timeout at each poll. The environment variable
  * LOOM_EXAMPLE selects the examples that contain its text. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/clock.h"
+#include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 #include "core/command/pending_reply.h"
 #include "core/command/transaction.h"
+#include "core/command/unit.h"
 #include "core/protocol/inline.h"
 #include "core/store/store_private.h"
 #include "plugins/internal/keyspace/keyspace.h"
@@ -45,9 +48,9 @@ static const struct shape {
 
 /* ---- the node -------------------------------------------------------------------------------- */
 
-enum failure { ONE_ALLOCATION, ALL_LATER_ALLOCATIONS, REPLY_LIMIT };
+enum failure { ONE_ALLOCATION, ALL_LATER_ALLOCATIONS, REPLY_LIMIT, TIMEOUT };
 
-static bool has_log, compresses, is_read;
+static bool has_log, compresses, is_read, times_out;
 static struct wal_node_kit kit;
 /* Without a log, this client runs every command. With one, it runs only the commands that give a $reply. */
 static struct {
@@ -178,6 +181,21 @@ static char *prepare(const struct example *example, const struct shape *shape)
     return example_expand(*last, &values);
 }
 
+/* Each reading of this clock takes 2 ms, so that no poll is skipped. */
+static uint64_t hurried_us(void *now_us) { return *(uint64_t *)now_us += 2000; }
+
+/* time_out_at() makes every charge poll, and about the kth of them time out. A k of 0 ends that. */
+static void time_out_at(uint64_t k)
+{
+    static uint64_t now_us;
+
+    clock_simulate(NULL, NULL, 0);
+    now_us = clock_boot_ms() * 1000;
+    if (k != 0) clock_simulate(hurried_us, &now_us, clock_unix_us() - now_us);
+    unit_limits.poll_bytes = k != 0 ? 0 : UNIT_POLL_BYTES;
+    unit_limits.timeout_ms = (uint32_t)(4 * k);
+}
+
 static struct outcome run_once(char *line, enum failure failure, uint64_t k)
 {
     struct outcome outcome = {.before = effects_kit_digest(node.store)};
@@ -191,17 +209,20 @@ static struct outcome run_once(char *line, enum failure failure, uint64_t k)
     if (has_log) wal_node_kit_send(&kit, 0, line);
     pending_reply_set_limits(0, failure == REPLY_LIMIT && has_log ? REPLY_LIMIT_BYTES : 0);
     mem_keeps_failing = failure == ALL_LATER_ALLOCATIONS;
-    mem_fail_at(k);
+    if (failure == TIMEOUT) time_out_at(k);
+    else mem_fail_at(k);
     mem_set_refusable(true);
     if (has_log) wal_node_kit_turn(&kit, 0);
     else run_directly(line, failure == REPLY_LIMIT ? REPLY_LIMIT_BYTES : 0);
     mem_set_refusable(false);
     outcome.has_failed = k != 0 && mem_count() >= k;
     mem_fail_at(0);
+    time_out_at(0);
     const char *reply = has_log ? wal_node_kit_wait(&kit, 0) : flatten_reply();
 
     pending_reply_set_limits(0, 0);
     if (reply == NULL) return outcome;
+    if (failure == TIMEOUT) outcome.has_failed = strstr(reply, REQUEST_TIMED_OUT) == reply + 1;
     outcome.reply = strdup(reply);
     outcome.events = events;
     outcome.after = effects_kit_digest(node.store);
@@ -212,7 +233,7 @@ static struct outcome run_once(char *line, enum failure failure, uint64_t k)
 
 static const char *fault_of(const struct outcome *got, const struct outcome *normal)
 {
-    if (strcmp(got->reply, NO_MEMORY) == 0)
+    if (times_out ? got->has_failed : strcmp(got->reply, NO_MEMORY) == 0)
         return got->after != got->before ? "was refused but changed data"
                : got->events != 0        ? "was refused but published an event"
                                          : NULL;
@@ -229,9 +250,11 @@ static bool sweep_example(const struct example *example, const struct shape *sha
     free(run_once(prepare(example, shape), ONE_ALLOCATION, 0).reply);
     const struct outcome normal = run_once(prepare(example, shape), ONE_ALLOCATION, 0);
     const char *fault = NULL;
+    const enum failure last = times_out ? TIMEOUT : is_read ? ONE_ALLOCATION : REPLY_LIMIT;
 
-    for (enum failure failure = 0; failure <= (is_read ? ONE_ALLOCATION : REPLY_LIMIT) && fault == NULL; failure++)
-        for (uint64_t k = failure != REPLY_LIMIT, goes_on = true; goes_on && fault == NULL; k++) {
+    for (enum failure failure = times_out ? TIMEOUT : 0; failure <= last && fault == NULL; failure++)
+        for (uint64_t k = failure != REPLY_LIMIT, goes_on = true; goes_on && fault == NULL;
+             k += 1 + times_out * k / 8) {
             const struct outcome got = run_once(prepare(example, shape), failure, k);
 
             goes_on = got.has_failed;
@@ -283,6 +306,16 @@ static void sweep(bool with_log)
 
 Test(memory_errors, SLOW_each_allocation_of_each_write_in_memory, .timeout = 600) { sweep(false); }
 Test(memory_errors, LONG_each_allocation_of_each_write_with_a_log, .timeout = 600) { sweep(true); }
+
+static void sweep_timeouts(bool with_log)
+{
+    times_out = true;
+    log_level_set(LOOM_LOG_ERROR);
+    sweep(with_log);
+}
+
+Test(memory_errors, SLOW_a_timeout_in_each_write_in_memory, .timeout = 600) { sweep_timeouts(false); }
+Test(memory_errors, LONG_a_timeout_in_each_write_with_a_log, .timeout = 600) { sweep_timeouts(true); }
 
 /* Even a read of a compressed string allocates. Its error must not become an element of an array. */
 Test(memory_errors, each_allocation_for_compressed_strings)

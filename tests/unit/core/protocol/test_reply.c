@@ -9,6 +9,7 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 #include "core/protocol/reply.h"
+#include "plugins/internal/common/reply_helpers.h"
 
 /* What would be sent from offset on, n bytes to a vector, as a string. */
 static char *sent_from(const struct reply *reply, size_t offset, size_t cap)

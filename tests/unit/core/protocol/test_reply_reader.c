@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "core/protocol/reply_reader.h"
+#include "plugins/internal/common/reply_helpers.h"
 
 static const struct {
     const char *input;

@@ -25,8 +25,8 @@ Test(array_sort, agrees_with_qsort)
 
                 expected[i] = items[i] = (struct wide_item){.key = keys[shape], .copy = keys[shape]};
             }
-            array_sort(items, n, sizeof *items, bytes_compare_u64);
-            qsort(expected, n, sizeof *expected, bytes_compare_u64);
+            array_sort(items, n, sizeof *items, array_compare_u64);
+            qsort(expected, n, sizeof *expected, array_compare_u64);
             cr_assert(memcmp(items, expected, n * sizeof *items) == 0, "%zu items of shape %zu", n, shape);
         }
 }
@@ -46,7 +46,7 @@ static int compare_adversely(const void *left, const void *right, void *arg)
     if (values[a] == N && values[b] == N) values[a == adversary->candidate ? a : b] = adversary->n_decided++;
     if (values[a] == N) adversary->candidate = a;
     else if (values[b] == N) adversary->candidate = b;
-    return bytes_compare_u64(&values[a], &values[b]);
+    return array_compare_u64(&values[a], &values[b]);
 }
 
 Test(array_sort, no_input_takes_quadratic_time)
@@ -74,7 +74,7 @@ Test(array_sort, an_inconsistent_comparator_loses_no_item)
     for (int percent_less = 0; percent_less <= 100; percent_less += 10) {
         for (uint64_t i = 0; i < N; i++) items[i] = i;
         array_sort_with(items + 1, N - 2, sizeof *items, compare_at_random, &percent_less);
-        qsort(items + 1, N - 2, sizeof *items, bytes_compare_u64);
+        qsort(items + 1, N - 2, sizeof *items, array_compare_u64);
         for (uint64_t i = 0; i < N; i++) cr_assert_eq(items[i], i);
     }
 }
