@@ -81,8 +81,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [scenarios, time-limits, sweeps, timing, tsan-unit, tsan-e2e-1, tsan-e2e-2, asan, simulator-1,
-               simulator-2, other-simulators, mutations, randomized, randomized-tsan,
+        part: [scenarios, time-limits, sweeps, timing, tsan-unit, tsan-e2e-1, tsan-e2e-2, asan,
+               simulator-1, simulator-2, other-simulators, mutations, randomized, randomized-tsan,
                randomized-mutations, arm64, fuzzers, docker, release, readme, soak]
     uses: ./.github/workflows/run.yml
     with:

@@ -36,7 +36,7 @@ enum command_flag {
     COMMAND_IN_MULTI = 1 << 7,
     /* The command runs with all partitions locked (FLUSHALL, SWAPDB). */
     COMMAND_ALL_KEYS = 1 << 8,
-    /* The command locks partitions itself, one at a time (SCAN, KEYS). It must use call_lock(),
+    /* The command locks partitions itself, with call_lock() (SCAN) or call_lock_all() (KEYS),
      * because all locks are already held inside EXEC. A command that locks through a store function
      * such as store_set_limits() must have COMMAND_NO_MULTI. */
     COMMAND_OWN_LOCKS = 1 << 9,
@@ -90,7 +90,7 @@ enum command_shape {
     SHAPE_TWO_DBS,          /* Arguments 1 and 2 are databases. */
     SHAPE_TARGET_DB,        /* Argument 2 is a second database. */
     SHAPE_DB_OPTION,        /* An option names a second database. */
-    SHAPE_ALL_DBS,          /* The command affects every database. */
+    SHAPE_ALL_DBS,          /* It affects every database. If it has a key, that stands for any. */
     SHAPE_WRAPPER           /* The arguments from 2 on are another command. */
 };
 
@@ -289,6 +289,7 @@ extern struct command_wrapper {
     void (*select)(const struct command *command, void (**run)(struct call *call));
     /* This is transaction_run(), or a function that wraps it. */
     bool (*transaction)(struct call *exec, struct transaction *t);
+    void (*nested)(const struct call *call); /* If set, it sees each call of execute_locked(). */
 } command_wrapper;
 /* command_wrap_all() calls select() for each wrappable command. Call it during startup, or with all
  * partitions locked. The subcommands of internal plugins are constant, and cannot be wrapped. */

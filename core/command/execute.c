@@ -30,6 +30,7 @@
 /* These are the commands of a batch that were timed individually, and their total time. */
 struct timed_commands {
     uint64_t n, ns;
+    uint32_t above_argc; /* A command with COMMAND_FAST is timed if it has more arguments. */
 };
 
 int executor_open(struct executor *x, struct store *store, struct error *error)
@@ -162,6 +163,20 @@ static inline void run_locked(struct call *call)
     else run_read_or_write(call);
 }
 
+uint64_t executor_read_clock(struct executor *x, uint64_t now_ms)
+{
+    store_has_waited = false;
+    return x->now_ms = x->hooks.read_clock_ms != NULL ? x->hooks.read_clock_ms(x) : now_ms;
+}
+
+/* time_after_wait() returns the time for a call that has waited, which is at least least_ms. */
+__attribute__((noinline)) static uint64_t time_after_wait(struct call *call, uint64_t least_ms)
+{
+    uint64_t now_ms = executor_read_clock(call->executor, least_ms);
+
+    return call->now_ms = now_ms > least_ms ? now_ms : least_ms;
+}
+
 /* take_time() sets the time of a call that has locked p in a logged store. */
 static inline void take_time(struct call *call, const struct partition *p)
 {
@@ -172,7 +187,10 @@ static inline void take_time(struct call *call, const struct partition *p)
 void execute_lock(struct call *call, const struct partition_set *set)
 {
     partition_set_lock(set, call->store, call->now_ms);
-    for (int pass = 0; pass < 2 && store_logged(call->store); pass++)
+    int pass = store_logged(call->store) ? 0 : store_has_waited ? 1 : 2;
+
+    if (store_has_waited) time_after_wait(call, call->now_ms);
+    for (; pass < 2; pass++)
         for (uint32_t w = 0; w < STORE_PARTITIONS_MAX / 64; w++)
             for (uint64_t bits = set->bits[w]; bits != 0; bits &= bits - 1) {
                 struct partition *p =
@@ -213,6 +231,8 @@ FLATTEN __attribute__((noinline)) static void run_one_key(struct call *call, str
     call->keys = key;
     call->n_keys = 1;
     partition_lock(key->partition, call->now_ms);
+    if (__builtin_expect(store_has_waited, 0))
+        key->partition->now_ms = time_after_wait(call, key->partition->now_ms);
     key_refresh(call, key);
     if (__builtin_expect(LOAD_ACQUIRE(key->partition->log) != NULL, 0))
         run_one_logged_key(call, key->partition);
@@ -586,6 +606,7 @@ void execute_locked(struct executor *x, struct call *call)
     uint64_t start_ns = call->detached ? 0 : clock_monotonic_ns();
 
     prepare_keys(call);
+    if (command_wrapper.nested != NULL) command_wrapper.nested(call);
     if (__builtin_expect(filters_enabled(&x->filters), 0)) run_nested(x, call);
     else run_locked(call);
     if (call->detached) return;
@@ -757,8 +778,8 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
         return;
     }
     bool skip = session->reply_skip_next;
-    uint64_t slow_ns = LOAD_RELAXED(x->slow_ns);
-    bool timed = def != NULL && (!(def->flags & COMMAND_FAST) || slow_ns < EXECUTE_TIME_ALL_NS);
+    bool timed =
+        def != NULL && (!(def->flags & COMMAND_FAST) || call->argc > all_timed->above_argc);
     uint64_t start_ns = timed ? clock_monotonic_ns() : 0;
 
     call->silent = skip || session->reply_off;
@@ -776,7 +797,9 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
         prepared->ns = clock_monotonic_ns() - start_ns + 1;
         all_timed->n++;
         all_timed->ns += prepared->ns;
-        if (prepared->ns >= slow_ns && !prepared->not_run) filters_report_slow(call, prepared->ns);
+        executor_follow_clock(x, start_ns + prepared->ns);
+        if (prepared->ns >= LOAD_RELAXED(x->slow_ns) && !prepared->not_run)
+            filters_report_slow(call, prepared->ns);
     }
     if (__builtin_expect(reply->failed || (reply->bytes != before && reply->at[before] == '-'), 0))
         end_with_error(call, prepared, before);
@@ -793,11 +816,12 @@ LOOM_STATIC_ASSERT(CALL_ZEROED_FROM <= 9 * sizeof(uint64_t),
                    "run_chunk() must set every member of struct call before n_keys");
 
 static size_t run_chunk(struct executor *x, struct session *session, struct reply *reply,
-                        const struct execute_item *items, size_t n, uint64_t now_ms)
+                        const struct execute_item *items, size_t n)
 {
     struct prepared all[EXECUTE_BATCH];
     uint64_t start_ns = clock_monotonic_ns();
-    struct timed_commands timed = {0};
+    struct timed_commands timed = {
+        .above_argc = LOAD_RELAXED(x->slow_ns) < EXECUTE_TIME_ALL_NS ? 0 : EXECUTE_FAST_ARGC_MAX};
     uint8_t db = session->db;
     struct call call;
     size_t i = 0;
@@ -805,7 +829,8 @@ static size_t run_chunk(struct executor *x, struct session *session, struct repl
     if (__builtin_expect(x->leases_ms != NULL, 0)) x->batch_ms = clock_boot_ms();
     pthread_mutex_t *batch_lock = prepare_batch(x, db, items, n, all);
 
-    if (batch_lock != NULL) stall_lock(batch_lock);
+    executor_follow_clock(x, start_ns);
+    if (batch_lock != NULL) store_lock(batch_lock);
     x->running = &call;
     for (; i < n && !session->close_after_reply; i++) {
         /* For an initializer, GCC would clear the struct with a slow string instruction. */
@@ -818,7 +843,7 @@ static size_t run_chunk(struct executor *x, struct session *session, struct repl
         call.argc = items[i].argc;
         call.argv = items[i].argv;
         call.blobs = items[i].blobs;
-        call.now_ms = now_ms;
+        call.now_ms = x->now_ms;
         /* An earlier SELECT changed the database. */
         if (session->db != db) all[i].hashed = false;
         run_item(x, &call, &all[i], start_ns, &timed);
@@ -838,10 +863,11 @@ size_t execute_batch(struct executor *x, struct session *session, struct reply *
 {
     size_t done = 0;
 
+    x->now_ms = now_ms;
     while (done < n && !session->close_after_reply) {
         size_t chunk = n - done < EXECUTE_BATCH ? n - done : EXECUTE_BATCH;
 
-        done += run_chunk(x, session, reply, items + done, chunk, now_ms);
+        done += run_chunk(x, session, reply, items + done, chunk);
     }
     return done;
 }

@@ -17,6 +17,7 @@
 /* If the slow-log threshold is below this value, every command is timed individually, including
  * commands with COMMAND_FAST. */
 #define EXECUTE_TIME_ALL_NS 1000000u
+#define EXECUTE_FAST_ARGC_MAX 256u /* A command with more arguments is always timed. */
 
 /* This struct holds the call counts and the total run time of one command. Each thread has its own
  * copy, and INFO and the metrics add them up. */
@@ -79,12 +80,15 @@ struct execute_hooks {
     /* clock_skew_s() returns how far call->now_ms is currently ahead of the system clock, in whole
      * seconds. */
     int64_t (*clock_skew_s)(const struct executor *x);
+    uint64_t (*read_clock_ms)(struct executor *x); /* It returns the node's present time. */
     void *arg;
 };
 
 struct executor {
     struct store *store;
     struct execute_hooks hooks;
+    /* The time of the next command, and the monotonic time at which that becomes outdated. */
+    uint64_t now_ms, now_ends_ns;
     const struct call *running; /* The command that execute_batch() is running, or NULL. */
     /* The epochs of the present batch, or else the active epochs. */
     const struct epochs *epochs;
@@ -142,6 +146,17 @@ static inline bool executor_has_lease(const struct executor *x, const struct sto
            x->batch_ms < __atomic_load_n(&x->leases_ms[key->partition->index], __ATOMIC_ACQUIRE);
 }
 
+/* executor_read_clock() sets and returns x->now_ms. Without a clock, the time is now_ms. */
+uint64_t executor_read_clock(struct executor *x, uint64_t now_ms);
+/* executor_follow_clock() keeps x->now_ms current, for a caller that has read the monotonic clock
+ * anyway. It reads the node's clock at most once per millisecond. */
+static inline void executor_follow_clock(struct executor *x, uint64_t monotonic_ns)
+{
+    if (__builtin_expect(monotonic_ns < x->now_ends_ns, 1)) return;
+    x->now_ends_ns = (monotonic_ns / 1000000 + 1) * 1000000;
+    executor_read_clock(x, x->now_ms);
+}
+
 static inline int64_t executor_clock_skew_s(const struct executor *x)
 {
     return x != NULL && x->hooks.clock_skew_s != NULL ? x->hooks.clock_skew_s(x) : 0;
@@ -170,8 +185,8 @@ void execute_call(struct executor *x, struct call *call);
  * hashed key of a single-key command. If it is NULL, the function hashes the keys itself. */
 void execute_detached(struct executor *x, struct call *call, struct store_key *key);
 
-/* execute_lock() locks partitions for a call. In a logged store, it then advances the log's clock
- * and call->now_ms to the same time. */
+/* execute_lock() locks partitions for a call, and then sets call->now_ms to the time after any
+ * wait. In a logged store, it advances the log's clock to the same time. */
 void execute_lock(struct call *call, const struct partition_set *set);
 /* execute_with_locks() runs a call that has COMMAND_ALL_KEYS with these partitions locked, unless
  * it meets a hazard. It unlocks the partitions that *set has afterward, so a script may change

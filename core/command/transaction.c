@@ -321,7 +321,7 @@ static void run_all(struct call *exec, struct transaction *t)
         (t->has_unknown_size && LOAD_RELAXED(store_pool(exec->store, 0)->large_bytes) != INT64_MAX))
         partition_set_all(&set, exec->store);
     watched_partitions(&t->watched, &set);
-    partition_set_lock(&set, exec->store, exec->now_ms);
+    execute_lock(exec, &set);
     bool changed = watched_changed(&t->watched, exec->now_ms);
 
     t->defers = t->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_SCRIPT | COMMAND_UNLOCKED);

@@ -282,6 +282,8 @@ enum unit_stop unit_end(struct unit *u, size_t reply_start)
     if (outer == NULL) {
         if (u->stop == UNIT_TIMED_OUT) log_timeout(u, "It was interrupted");
         if (u->slow.call != NULL) hide_unit(&u->slow);
+        store_has_waited |=
+            u->slow.call != NULL; /* Even a command with COMMAND_FAST may be slow. */
         return u->stop;
     }
     /* The limits apply to the whole transaction, but a kill ends only the script. */

@@ -19,13 +19,4 @@
      .children = children_}
 #define CMD_END {.name = NULL}
 
-/* text_reply() replies with the text as a verbatim string, or with an error if memory ran out while
- * the text was built. It frees the text. */
-static inline void text_reply(struct call *call, struct text *text)
-{
-    if (text->failed) call_failed(call, LOOM_E_NOMEM);
-    else reply_verbatim(call->reply, "txt", text_bytes(text));
-    text_free(text);
-}
-
 #endif

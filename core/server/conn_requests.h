@@ -77,11 +77,6 @@ void requests_process(struct loop *loop);
 /* requests_tick() runs the periodic housekeeping of the submit queue, such as expiry and deferred
  * eviction, and then calls requests_process(). It returns true if work remains after budget_us. */
 bool requests_tick(struct loop *loop, uint32_t budget_us);
-/* requests_may_defer() returns false inside a transaction or a script, whose reply is whole. */
-static inline bool requests_may_defer(const struct call *call)
-{
-    return !call->locked && !call->is_queued && call->reply == &conn_of(call->session)->loop->reply;
-}
 /* requests_defer() reserves a position in the reply order for the running command, which must not
  * write a reply now. Later commands are answered after it. It returns NULL if memory ran out. */
 struct pending_reply *requests_defer(const struct call *call);

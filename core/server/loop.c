@@ -56,6 +56,15 @@ void loop_before_sleep(struct loop *loop)
 
 /* ---- housekeeping ---------------------------------------------------------------------------- */
 
+static uint64_t loop_read_clock_ms(struct executor *x)
+{
+    struct loop *loop = x->hooks.arg;
+
+    uv_update_time(&loop->uv);
+    loop_time(loop);
+    return loop->now_ms;
+}
+
 static void sweep_idle(struct loop *loop)
 {
     uint64_t idle_ms = LOAD_RELAXED(loop->server->limits.idle_timeout_ms);
@@ -105,8 +114,7 @@ static void on_housekeeping(uv_timer_t *timer)
     uint64_t start_ns = clock_monotonic_ns(), expired = 0;
     bool has_backlog = false;
 
-    uv_update_time(&loop->uv);
-    loop_time(loop);
+    loop_read_clock_ms(&loop->executor);
     for (uint32_t i = loop->index; i < n; i += n_loops) {
         expired += store_tick(store, i, loop->now_ms, budget_us / ((n + n_loops - 1) / n_loops));
         has_backlog |= LOAD_RELAXED(store_partition(store, i)->expire_behind);
@@ -224,6 +232,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     loop->executor.hooks.arg = loop;
     loop->executor.hooks.refused = login_script_refused;
     loop->executor.hooks.clock_skew_s = timekeeping_skew_s;
+    loop->executor.hooks.read_clock_ms = loop_read_clock_ms;
     loop->tick_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
     rc = loop->tick_fd >= 0 ? uv_loop_init(&loop->uv) : uv_translate_sys_error(errno);
     if (rc == 0) rc = uv_poll_init(&loop->uv, &loop->tick_poll, loop->tick_fd);

@@ -130,7 +130,10 @@ void loop_release(struct loop *loop);
  * libuv's cached time. */
 static inline void loop_time(struct loop *loop)
 {
-    STORE_RELAXED(loop->now_ms, clock_steady_ms(server_clock(loop->server), uv_now(&loop->uv)));
+    const uint64_t ms = uv_now(&loop->uv);
+
+    STORE_RELAXED(loop->now_ms, clock_steady_ms(server_clock(loop->server), ms));
+    loop->executor.now_ends_ns = (ms + 2) * 1000000; /* A whole millisecond is left at least. */
 }
 
 /* loop_before_sleep() makes the loop call the modules' before_sleep hooks (module.h) before it next

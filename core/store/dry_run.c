@@ -141,7 +141,7 @@ static bool has_victims(const struct pool *pool, int64_t bytes)
         uint64_t cursor = 0;
 
         do {
-            stall_lock(&p->lock);
+            store_lock(&p->lock);
             cursor = key_index_scan(&p->keys, cursor, count_victim, &search);
             pthread_mutex_unlock(&p->lock);
         } while (cursor != 0 && search.lacking_bytes > 0);

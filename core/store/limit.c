@@ -379,7 +379,7 @@ int pool_refuse_write(const struct pool *pool)
 
     /* Any partition can count the refusal, so the write need not wait for a slow command. */
     while (i > 0 && pthread_mutex_trylock(&pool->store->partitions[i].lock) != 0) i--;
-    if (i == 0) stall_lock(&pool->store->partitions[0].lock);
+    if (i == 0) store_lock(&pool->store->partitions[0].lock);
     count_refusal(pool_part_at(pool, i));
     pthread_mutex_unlock(&pool->store->partitions[i].lock);
     return LOOM_E_NOSPACE;

@@ -489,16 +489,6 @@ uint64_t store_swap_left(const struct store *store)
     return n > 0 ? n : any;
 }
 
-uint64_t store_swap_step_max_ns(const struct store *store)
-{
-    uint64_t most = 0;
-
-    for (uint32_t i = 0; i < store->n_partitions; i++)
-        if (LOAD_RELAXED(store->partitions[i].swap_step_max_ns) > most)
-            most = LOAD_RELAXED(store->partitions[i].swap_step_max_ns);
-    return most;
-}
-
 /* part_policy_new() creates a policy for a pool, and first the pool's part if necessary. */
 static struct policy *part_policy_new(struct pool *pool, struct partition *p,
                                       const struct store_policy *choice, struct error *error)

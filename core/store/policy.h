@@ -47,8 +47,6 @@ void store_hold_swaps(struct store *store, bool holds);
 /* store_swap_step() advances the policy swap of one partition for about POLICY_STEP_NS. It returns
  * false if no swap work remains. */
 bool store_swap_step(struct store *store, uint32_t partition, uint64_t now_ms);
-/* store_swap_step_max_ns() returns the longest CPU time for which a swap step has held a lock. */
-uint64_t store_swap_step_max_ns(const struct store *store);
 /* store_swap_left() returns the number of entries that former policies still have. It returns 0
  * only when all swaps are complete. */
 uint64_t store_swap_left(const struct store *store);

@@ -9,6 +9,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/base/mutex.h"
+#include "core/base/pause_point.h"
 #include "core/store/effects_private.h"
 #include "core/store/element_expiry.h"
 #include "core/store/object.h"
@@ -184,13 +185,6 @@ uint16_t store_slot(const struct store *store, struct loom_slice name, uint8_t d
 struct cross_slot_use *store_cross_slot(struct store *store, uint8_t db)
 {
     return &store->cross_slot[db];
-}
-
-void store_note_cross_slot(struct store *store, uint8_t db, const char *command, uint64_t now_ms)
-{
-    STORE_RELAXED(store->cross_slot[db].last_command, command);
-    STORE_RELAXED(store->cross_slot[db].last_ms, now_ms);
-    __atomic_fetch_add(&store->cross_slot[db].n, 1, __ATOMIC_RELAXED);
 }
 
 uint8_t store_db(const struct store *store, uint8_t logical)
@@ -445,33 +439,21 @@ uint64_t store_db_items(const struct store *store, uint8_t logical, uint64_t *re
     return n;
 }
 
-void store_reset_stats(struct store *store)
-{
-    for (uint32_t i = 0; i < store->n_partitions; i++) {
-        struct partition *p = &store->partitions[i];
-
-        stall_lock(&p->lock);
-        STORE_RELAXED(p->stats.hits, 0);
-        STORE_RELAXED(p->stats.misses, 0);
-        STORE_RELAXED(p->stats.evictions, 0);
-        STORE_RELAXED(p->stats.expired, 0);
-        STORE_RELAXED(p->stats.expired_elements, 0);
-        STORE_RELAXED(p->stats.oom, 0);
-        STORE_RELAXED(p->stats.lock_max_ns, 0);
-        STORE_RELAXED(p->compaction.step_max_ns, 0);
-        POOLS_EACH (k, store_pools(store)) {
-            STORE_RELAXED(p->parts[k]->evictions, 0);
-            STORE_RELAXED(p->parts[k]->oom, 0);
-        }
-        pthread_mutex_unlock(&p->lock);
-    }
-}
-
 /* ---- locks ----------------------------------------------------------------------------------- */
+
+_Thread_local bool store_has_waited;
+
+void store_lock(pthread_mutex_t *lock)
+{
+    if (__builtin_expect(pthread_mutex_trylock(lock) == 0, 1)) return;
+    PAUSE_POINT("pause-before-lock-wait");
+    stall_lock(lock);
+    store_has_waited = true;
+}
 
 void partition_lock(struct partition *p, uint64_t now_ms)
 {
-    stall_lock(&p->lock);
+    store_lock(&p->lock);
     p->now_ms = now_ms;
     if (__builtin_expect(p->log != NULL, 0)) logged_locked(p);
 }

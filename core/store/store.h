@@ -8,8 +8,7 @@
  *
  * The executor (core/command) locks the partitions of a command's keys in ascending order, and
  * calls store_rebalance() after it has unlocked them. Functions named partition_* need the lock.
- * The current time is passed in when locking and is read once per event-loop iteration. The store
- * does not depend on sockets or commands.
+ * The current time is passed in when locking. The store does not depend on sockets or commands.
  *
  * Memory limit: a pool (pool.h) holds the memory that is not yet granted to a partition. A
  * partition that needs space takes it from the pool. If the pool is empty, the partition evicts its
@@ -309,7 +308,6 @@ struct cross_slot_use {
     const char *last_command;
 };
 struct cross_slot_use *store_cross_slot(struct store *store, uint8_t db);
-void store_note_cross_slot(struct store *store, uint8_t db, const char *command, uint64_t now_ms);
 
 /* store_key_make() computes the slot, partition and hash of a key name. db is the logical database,
  * which SWAPDB maps to a physical database. *ret borrows the name. */
@@ -343,8 +341,6 @@ uint64_t store_max_items(const struct store *store);
 void store_stats(const struct store *store, struct partition_stats *ret);
 uint64_t store_used_bytes(const struct store *store);
 uint64_t store_db_items(const struct store *store, uint8_t logical, uint64_t *ret_expiring);
-/* store_reset_stats() resets the counters for CONFIG RESETSTAT. */
-void store_reset_stats(struct store *store);
 
 /* store_tick() runs periodic maintenance on one partition: rehashing, and active expiry for at most
  * budget_us. A budget of 0 disables expiry. It takes the lock itself and returns the number of
@@ -356,6 +352,10 @@ void store_expire(struct store *store, uint32_t partition, uint64_t now_ms, uint
 
 /* ---- locks -------------------------------------------------------------------------- */
 
+/* This is true if the thread has waited since it last read the clock. The next command reads the
+ * clock again once it holds its locks. store_lock() is a stall_lock() that sets the variable. */
+extern _Thread_local bool store_has_waited;
+void store_lock(pthread_mutex_t *lock);
 void partition_lock(struct partition *p, uint64_t now_ms);
 /* partition_lock_or_skip() returns false instead of waiting for a slow command (stall.h). */
 bool partition_lock_or_skip(struct partition *p, uint64_t now_ms);

@@ -211,7 +211,7 @@ static bool acl_state_read_local(struct acl *acl)
     struct reply reply = {0};
 
     reply_begin(&reply, 2, 0);
-    stall_lock(&first->lock);
+    store_lock(&first->lock);
     acl_state_reply(first->metadata, read.fingerprint, &reply);
     pthread_mutex_unlock(&first->lock);
     if (reply.failed == REPLY_NO_FAILURE) acl_request_store_reply(&read, &reply);
@@ -398,7 +398,7 @@ static void warn_if_wal_ignored(struct acl *acl)
 {
     struct partition *first = store_partition(acl->server->store, 0);
 
-    stall_lock(&first->lock);
+    store_lock(&first->lock);
     bool has_users = first->metadata->users != NULL;
 
     pthread_mutex_unlock(&first->lock);

@@ -154,6 +154,9 @@ static bool selector_allows_keys(const struct selector *s, const struct access_q
                                  struct refusal *ret)
 {
     if (s->all_keys) return true;
+    /* The key of such a command stands for another key, which may be any. */
+    if (query->def->shape == SHAPE_ALL_DBS && query->def->first_key != 0)
+        return refuse_argument(query, REFUSED_KEY, (uint32_t)query->def->first_key, ret);
     uint32_t at =
         category_refused_key(query->def, query->argc, query->argv, selector_allows_key, s);
 

@@ -20,6 +20,7 @@
 #include "plugins/common/pack.h"
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/cluster/client_view_api.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/common/conn_describe.h"
 
 #define CLIENTS_FORMAT "\2" /* It differs from ORIGINS_FORMAT, the plugin's other survey. */

@@ -19,6 +19,7 @@
 #include "plugins/internal/acl/unconfirmed.h"
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/admin/config_get.h"
+#include "plugins/internal/common/may_defer.h"
 
 /* ---- GET ------------------------------------------------------------------------------------- */
 

@@ -147,9 +147,7 @@ static void digest_print(const uint64_t words[3], char ret[41])
              (uint32_t)words[2]);
 }
 
-/* run_digest() scans each partition without releasing its lock, so it sees every key exactly
- * once. */
-static void run_digest(struct call *call)
+static void reply_digest(struct call *call)
 {
     struct digest digest = {0};
     char text[41];
@@ -170,6 +168,8 @@ static void run_digest(struct call *call)
     if (digest.failed != 0) call_failed(call, digest.failed);
     else reply_simple(call->reply, text);
 }
+
+static void run_digest(struct call *call) { call_lock_all(call, reply_digest); }
 
 static void run_digest_value(struct call *call)
 {

@@ -5,6 +5,7 @@
 #include "core/server/cmd_defs.h"
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/admin/introspect.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/common/reply_helpers.h"
 
 static void run_time(struct call *call)

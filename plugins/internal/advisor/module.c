@@ -7,6 +7,7 @@
 #include "plugins/internal/advisor/options.h"
 #include "plugins/internal/advisor/trace_recorder.h"
 #include "plugins/internal/advisor/worker.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/common/peer_messages.h"
 
 extern const struct module advisor_module;

@@ -15,7 +15,7 @@ enum command_property {
     PROPERTY_NO_ACCESS = 1 << 25, /* The read is no access for the eviction policy, like TTL. */
     PROPERTY_MOVES = 1 << 26,     /* The write moves a value to another key or database. */
     PROPERTY_RESTORES = 1 << 27,  /* The write stores a copy that was made earlier. */
-    /* That copy comes from a backup, which also contains the state of sources. */
+    /* That copy comes from a backup, which also contains the dead letters of sources. */
     PROPERTY_RESTORES_BACKUP = 1 << 28,
     PROPERTY_MATCHES_KEYS = 1 << 29 /* Argument 1 is a pattern for the keys in the reply. */
 };

@@ -17,6 +17,7 @@
 #include "plugins/common/pack.h"
 #include "plugins/common/rdb.h"
 #include "plugins/internal/common/reply_texts.h"
+#include "plugins/internal/common/source_state_type.h"
 #include "plugins/internal/keyspace/keyspace.h"
 
 #define METADATA_BYTES 10u
@@ -55,9 +56,10 @@ int dump_plugin_value(struct call *call, const struct loom_type *type, struct lo
     int rc;
 
     if (object == NULL && type->validate == NULL) {
-        call_error(
-            call, REPLY_CANNOT_DUMP "%s: RESTORE could not validate it. Add validate() to the type",
-            type->name);
+        call_error(call, REPLY_CANNOT_DUMP "%s: %s", type->name,
+                   strcmp(type->name, SOURCE_STATE_TYPE) == 0
+                       ? SOURCE_STATE_IS_PRIVATE
+                       : "RESTORE could not validate it. Add validate() to the type");
         return LOOM_E_UNSUPPORTED;
     }
     le_put(metadata + 2, object != NULL ? object->ends_ms : 0, 8);
@@ -180,6 +182,10 @@ int restore_plugin_value(struct call *call, struct loom_slice rdb, enum payload_
                    "Bad data format: no loaded plugin reads version %u of the type '%.*s'. "
                    "Load the plugin that wrote the value",
                    version, CMD_SHOWN(name, TYPES_ID_MAX));
+        return LOOM_E_UNSUPPORTED;
+    }
+    if (slice_equal_text(name, SOURCE_STATE_TYPE)) {
+        call_error(call, SOURCE_STATE_IS_PRIVATE);
         return LOOM_E_UNSUPPORTED;
     }
     if (!is_type_active(call, type)) {

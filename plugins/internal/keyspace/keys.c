@@ -10,6 +10,7 @@
 #include "core/store/pool.h"
 #include "core/store/types.h"
 #include "plugins/internal/common/command_properties.h"
+#include "plugins/internal/common/source_state_type.h"
 #include "plugins/internal/keyspace/keyspace.h"
 
 #define COPY_SMALL_BYTES 256
@@ -127,6 +128,13 @@ static int move_entry(const struct store_key *from, loom_entry *e, const struct 
     return 0;
 }
 
+/* may_copy() replies with an error if the value must not appear under another name. */
+static bool may_copy(const struct call *call, loom_entry *e)
+{
+    return call_is_string(e) || strcmp(value_type_name(e), SOURCE_STATE_TYPE) != 0 ||
+           call_error(call, SOURCE_STATE_IS_PRIVATE);
+}
+
 static bool same_name(const struct call *call) { return slice_equal(call->argv[1], call->argv[2]); }
 
 static void rename_key(struct call *call, bool only_new)
@@ -143,6 +151,7 @@ static void rename_key(struct call *call, bool only_new)
         reply_int(call->reply, 0);
         return;
     }
+    if (!may_copy(call, e)) return;
     if (to->key.bytes > from->key.bytes && mem_is_full()) {
         call_failed(call, LOOM_E_NOSPACE); /* The longer name adds data. */
         return;
@@ -229,6 +238,7 @@ static void run_copy(struct call *call)
         reply_int(call->reply, 0);
         return;
     }
+    if (!may_copy(call, e)) return;
     rc = copy_value(&call->keys[0], e, &to, false);
     if (rc == 0) observer_event(&to, LOOM_EVENT_GENERIC, "copy_to");
     if (rc != 0) call_failed(call, rc);
@@ -253,6 +263,7 @@ static void run_move(struct call *call)
         reply_int(call->reply, 0);
         return;
     }
+    if (!may_copy(call, e)) return;
     rc = move_entry(&call->keys[0], e, &to, (const char *[]){"move_from", "move_to"});
     if (rc != 0) call_failed(call, rc);
     else reply_int(call->reply, 1);

@@ -1,8 +1,8 @@
 /* This file implements SCAN, KEYS, RANDOMKEY and DBSIZE.
  *
- * These commands lock one partition at a time, so the node keeps serving while they run. A SCAN
- * cursor combines a partition with the cursor of that partition's index. It is below 2^53, so a
- * double can hold it:
+ * SCAN locks one partition at a time, so the node keeps serving while it runs. The other commands
+ * lock all their partitions. A SCAN cursor combines a partition with the cursor of that partition's
+ * index. It is below 2^53, so a double can hold it:
  *
  *   | partition, 8 bits | index cursor, 40 bits |
  *
@@ -50,9 +50,8 @@
 #define SCAN_STEPS_MAX 65536u
 #define SCAN_OUTPUT_BYTES (1u << 20)
 
-#define POLL_STEPS 64u /* KEYS polls for a timeout after this many buckets. */
+#define POLL_STEPS 64u /* A search polls for a timeout after this many buckets. */
 #define RANDOM_DRAWS 8u
-#define SEARCH_STEPS_PER_LOCK 256u
 
 /* SWAPDB holds all partition locks, so the result is stable while the caller holds any one of
  * them. */
@@ -257,8 +256,7 @@ static void run_scan(struct call *call)
 
 /* ---- KEYS ----------------------------------------------------------------------------------- */
 
-/* run_keys() lists each partition without releasing its lock, so no key appears twice. */
-static void run_keys(struct call *call)
+static void list_keys(struct call *call)
 {
     struct scan scan = {.keys = call->reply,
                         .glob = glob_compile(call->argv[1], STORE_KEY_MAX, false)};
@@ -279,28 +277,23 @@ static void run_keys(struct call *call)
         if (items_in(call, p) == 0) continue;
         /* The reply has exceeded its limit, and the connection will be closed. */
         if (call->reply->failed) break;
-        call_lock(call, p);
         scan.db = physical_db(call);
         do cursor = partition_scan(p, scan.db, cursor, scan_each, &scan);
         while (cursor != 0 && !call->reply->failed &&
                (++n_steps % POLL_STEPS != 0 || !unit_poll()));
-        call_unlock(call, p);
     }
     reply_array_at(call->reply, header_at, scan.n_found);
     unit_end(&unit, reply_start);
     glob_free(scan.glob);
 }
 
+static void run_keys(struct call *call) { call_lock_all(call, list_keys); }
+
 /* ---- RANDOMKEY ------------------------------------------------------------------------------ */
 
 static uint64_t draw_below(const struct call *call, uint64_t n)
 {
-    struct partition *p = store_partition(call->store, call_first(call));
-
-    call_lock(call, p);
-    n = random_below(&p->random, n);
-    call_unlock(call, p);
-    return n;
+    return random_below(&store_partition(call->store, call_first(call))->random, n);
 }
 
 /* items_of() returns the number of keys in the selected database. */
@@ -315,34 +308,16 @@ static uint64_t items_of(const struct call *call)
 
 /* draw_partition() picks a random partition, weighted by its number of keys. It returns NULL if all
  * are empty. */
-static struct partition *draw_partition(const struct call *call, uint8_t db)
+static struct partition *draw_partition(const struct call *call)
 {
-    uint64_t n = items_of(call), skip;
-    struct partition *some = NULL;
+    uint64_t n = items_of(call), skip = n != 0 ? draw_below(call, n) : 0;
 
-    if (n == 0) return NULL;
-    skip = draw_below(call, n);
-    for (uint32_t i = call_first(call); i < call_end(call); i++) {
+    for (uint32_t i = call_first(call); i < call_end(call); i++, skip -= n) {
         struct partition *p = store_partition(call->store, i);
-        uint64_t has = LOAD_RELAXED(p->db_items[db]);
 
-        if (has == 0 || !call_covers(call, p)) continue;
-        if (skip < has) return p;
-        skip -= has;
-        some = p; /* This is the fallback if the counts shrink concurrently. */
+        if (skip < (n = items_in(call, p))) return p;
     }
-    return some;
-}
-
-static bool reply_drawn(struct call *call, struct partition *p)
-{
-    loom_entry *e;
-
-    call_lock(call, p);
-    e = partition_random(p, physical_db(call));
-    if (e != NULL) reply_bulk(call->reply, loom_entry_key(e), e->key_bytes);
-    call_unlock(call, p);
-    return e != NULL;
+    return NULL;
 }
 
 struct search {
@@ -357,51 +332,50 @@ static void search_each(void *arg, loom_entry *e)
     if (loom_entry_db(e) == search->db) search->found = e;
 }
 
-/* reply_searched() scans a whole partition for a key, and releases the lock between steps. It is
- * the fallback when the database's keys are rare or mostly expired. */
-static bool reply_searched(struct call *call, struct partition *p)
+/* search_key() scans the partitions for a key. It is the fallback when the database's keys are rare
+ * or mostly expired. */
+static loom_entry *search_key(const struct call *call)
 {
-    struct search search = {0};
-    uint64_t cursor = 0;
+    uint32_t n = call_end(call) - call_first(call), from = (uint32_t)draw_below(call, n);
+    struct search search = {.db = physical_db(call)};
+    uint32_t n_steps = 0;
 
-    if (items_in(call, p) == 0) return false;
-    do {
-        call_lock(call, p);
-        search.db = physical_db(call);
-        for (uint32_t i = 0; i < SEARCH_STEPS_PER_LOCK && search.found == NULL; i++) {
-            cursor = partition_scan(p, search.db, cursor, search_each, &search);
-            if (cursor == 0) break;
-        }
-        if (search.found != NULL)
-            reply_bulk(call->reply, loom_entry_key(search.found), search.found->key_bytes);
-        call_unlock(call, p);
-    } while (search.found == NULL && cursor != 0 && items_in(call, p) != 0);
-    return search.found != NULL;
+    for (uint32_t i = 0; i < n && search.found == NULL && !unit_current->stop; i++) {
+        struct partition *p = store_partition(call->store, call_first(call) + (from + i) % n);
+        uint64_t cursor = 0;
+
+        if (items_in(call, p) == 0) continue;
+        do cursor = partition_scan(p, search.db, cursor, search_each, &search);
+        while (cursor != 0 && search.found == NULL &&
+               (++n_steps % POLL_STEPS != 0 || !unit_poll()));
+    }
+    return search.found;
 }
 
-static void run_randomkey(struct call *call)
+static void reply_random_key(struct call *call)
 {
-    uint32_t n = call_end(call) - call_first(call), from;
+    size_t reply_start = call->reply->bytes;
+    loom_entry *e = NULL;
+    struct partition *p;
+    struct unit unit;
 
-    for (uint32_t i = 0; i < RANDOM_DRAWS; i++) {
-        struct partition *p = draw_partition(call, physical_db(call));
-
-        if (p == NULL) break;
-        if (reply_drawn(call, p)) return;
-    }
-    from = (uint32_t)draw_below(call, n);
-    for (uint32_t i = 0; i < n; i++) {
-        uint32_t at = call_first(call) + (from + i) % n;
-
-        if (reply_searched(call, store_partition(call->store, at))) return;
-    }
-    reply_null(call->reply);
+    unit_begin(&unit, call, UNIT_COMMAND, false);
+    for (uint32_t i = 0; i < RANDOM_DRAWS && e == NULL && (p = draw_partition(call)) != NULL; i++)
+        e = partition_random(p, physical_db(call));
+    if (e == NULL) e = search_key(call);
+    if (e != NULL) reply_bulk(call->reply, loom_entry_key(e), e->key_bytes);
+    else reply_null(call->reply);
+    unit_end(&unit, reply_start);
 }
+
+static void run_randomkey(struct call *call) { call_lock_all(call, reply_random_key); }
 
 /* ---- DBSIZE --------------------------------------------------------------------------------- */
 
 /* As in Redis, the count includes expired keys that have not been removed yet. */
-static void run_dbsize(struct call *call) { reply_int(call->reply, (int64_t)items_of(call)); }
+static void reply_size(struct call *call) { reply_int(call->reply, (int64_t)items_of(call)); }
+
+static void run_dbsize(struct call *call) { call_lock_all(call, reply_size); }
 
 /* A cluster runs LOOM.EVICTED in each Raft group and adds up the replies, as it does for DBSIZE. */
 static void run_evicted(struct call *call)

@@ -5,6 +5,7 @@
 
 #include "core/base/text.h"
 #include "core/server/cmd_defs.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/monitoring/info.h"
 #include "plugins/internal/monitoring/monitoring.h"
 

@@ -40,7 +40,7 @@ static uint64_t count_keys(const struct call *call)
     return n;
 }
 
-static void run_stats(struct call *call)
+static void reply_stats(struct call *call)
 {
     struct reply *reply = call->reply;
     uint64_t n_keys = count_keys(call);
@@ -69,6 +69,8 @@ static void run_stats(struct call *call)
     stat_double(reply, "fragmentation", info_ratio(m.rss, m.used));
     reply_pair_int(reply, "fragmentation.bytes", m.rss > m.used ? m.rss - m.used : 0);
 }
+
+static void run_stats(struct call *call) { call_lock_all(call, reply_stats); }
 
 /* ---- DOCTOR ---------------------------------------------------------------------------------- */
 

@@ -2,6 +2,7 @@
  * printed once. */
 #include "core/server/cmd_defs.h"
 #include "plugins/internal/cluster/client_view_api.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/monitoring/monitoring.h"
 
 static const struct {

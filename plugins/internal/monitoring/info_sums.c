@@ -6,6 +6,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/command/stats.h"
+#include "core/store/pool.h"
 #include "plugins/internal/common/process_rss.h"
 #include "plugins/internal/monitoring/monitoring.h"
 
@@ -291,12 +292,34 @@ static void reset_loop(struct loop *loop, void *n_pending)
     __atomic_sub_fetch((uint32_t *)n_pending, 1, __ATOMIC_RELEASE);
 }
 
+static void reset_store_counters(struct store *store)
+{
+    for (uint32_t i = 0; i < store_n_partitions(store); i++) {
+        struct partition *p = store_partition(store, i);
+
+        stall_lock(&p->lock);
+        STORE_RELAXED(p->stats.hits, 0);
+        STORE_RELAXED(p->stats.misses, 0);
+        STORE_RELAXED(p->stats.evictions, 0);
+        STORE_RELAXED(p->stats.expired, 0);
+        STORE_RELAXED(p->stats.expired_elements, 0);
+        STORE_RELAXED(p->stats.oom, 0);
+        STORE_RELAXED(p->stats.lock_max_ns, 0);
+        STORE_RELAXED(p->compaction.step_max_ns, 0);
+        POOLS_EACH (k, store_pools(store)) {
+            STORE_RELAXED(p->parts[k]->evictions, 0);
+            STORE_RELAXED(p->parts[k]->oom, 0);
+        }
+        pthread_mutex_unlock(&p->lock);
+    }
+}
+
 int info_reset(struct server *server, struct loop *own)
 {
     struct info_history *history = &monitoring_of(server)->history;
     int rc = 0;
 
-    store_reset_stats(server->store);
+    reset_store_counters(server->store);
     for (uint32_t i = 0; i < loops_of(server); i++) {
         struct loop *loop = server->loops[i];
         uint32_t *n_pending = pending_resets_of(server, i);

@@ -436,6 +436,17 @@ static void compression_statistics(struct statistics_reader *f, const struct par
               "or 1 if there are none."));
 }
 
+/* longest_swap_step_ns() returns the longest CPU time for which a swap step has held a lock. */
+static uint64_t longest_swap_step_ns(const struct store *store)
+{
+    uint64_t most = 0;
+
+    for (uint32_t i = 0; i < store_n_partitions(store); i++)
+        if (LOAD_RELAXED(store_partition(store, i)->swap_step_max_ns) > most)
+            most = LOAD_RELAXED(store_partition(store, i)->swap_step_max_ns);
+    return most;
+}
+
 static void loomcache_statistics(struct statistics_reader *f)
 {
     const struct server *server = f->server;
@@ -451,7 +462,7 @@ static void loomcache_statistics(struct statistics_reader *f)
               GAUGE("loomcache_eviction_swap_left", "Entries that have not yet been moved from the "
                                                     "previous eviction policy to the new one."));
     STATISTIC(f, "eviction_swap_lock_max_us",
-              server->store != NULL ? store_swap_step_max_ns(server->store) / 1000 : 0);
+              server->store != NULL ? longest_swap_step_ns(server->store) / 1000 : 0);
     statistics_line(f, "storage_backend:%s", server->config->storage.backend);
     STATISTIC(f, "io_threads", server->n_loops);
     STATISTIC(f, "partitions", store.n_partitions);

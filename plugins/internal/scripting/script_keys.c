@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/store/logged.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/scripting/script.h"
 
@@ -43,7 +44,7 @@ static void note_slot(struct script_run *run, uint16_t slot)
         return;
     }
     run->has_left_slots = true;
-    store_note_cross_slot(script->store, db, script->command->name, script->now_ms);
+    call_note_cross_slot(script, script->store, db);
 }
 
 /* ---- keys ------------------------------------------------------------------------------------ */

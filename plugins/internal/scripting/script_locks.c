@@ -10,6 +10,7 @@
 
 /* Most commands release a lock within this time. A longer wait would prolong each deadlock. */
 #define TRY_NS 20000u
+#define WAIT_NS 10000000u /* A wait for a further lock may outdate a script's time by this much. */
 /* A script that has conflicts all the time wastes one run in this many. */
 #define RUNS_AFTER_CONFLICT 256u
 
@@ -92,6 +93,18 @@ static void release_provisional(struct script_locks *locks)
     partition_unlock(locks->provisional);
 }
 
+/* The script's time cannot change, so a script that has waited long must run again. */
+static bool wait_briefly(struct partition *p, uint64_t now_ms)
+{
+    if (partition_try_lock(p, now_ms)) return true;
+    uint64_t until_ns = clock_monotonic_ns() + WAIT_NS;
+
+    partition_lock(p, now_ms);
+    if (clock_monotonic_ns() <= until_ns) return true;
+    partition_unlock(p);
+    return false;
+}
+
 /* lock_late() returns false in case of a conflict. */
 static bool lock_late(struct script_run *run, struct partition *p)
 {
@@ -100,8 +113,7 @@ static bool lock_late(struct script_run *run, struct partition *p)
 
     if (p == locks->provisional) locks->provisional = NULL;
     if (partition_set_has(&locks->held, p->index)) return true;
-    if (p->index > locks->highest) partition_lock(p, script->now_ms);
-    else if (!try_briefly(p, script->now_ms)) return false;
+    if (!(p->index > locks->highest ? wait_briefly : try_briefly)(p, script->now_ms)) return false;
     if (locks->provisional != NULL) release_provisional(locks);
     if (locks->provisional != NULL || p->index > locks->highest) locks->highest = p->index;
     locks->provisional = NULL;
@@ -224,6 +236,7 @@ static bool run_with_few_locks(struct call *call, struct script_buffers *buffers
     buffers->reported = script_scope->history;
     __atomic_fetch_add(&script_locks_n_conflicts, 1, __ATOMIC_RELAXED);
     PAUSE_POINT("pause-script-after-conflict");
+    store_has_waited = true;
     return false;
 }
 

@@ -135,7 +135,7 @@ static bool input_key(struct sort_input *s, struct loom_slice name, struct store
     if (call->n_partitions != 0 && !s->has_left_slot &&
         ret->slot != store_slot(call->store, call->argv[1], call->session->db)) {
         s->has_left_slot = true;
-        store_note_cross_slot(call->store, call->session->db, call->command->name, call->now_ms);
+        call_note_cross_slot(call, call->store, call->session->db);
     }
     if (call_covers(call, ret->partition)) return true;
     return input_fail(s, "ERR SORT cannot access a key in a different Raft group than the sorted "

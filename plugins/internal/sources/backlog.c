@@ -15,7 +15,8 @@
 #define LEADERSHIP_CHECK_MS 100u
 #define COALESCE_MS 10u /* Write-behind pauses for this long after a batch that was not full. */
 #define SLOW_BATCH_MS 50u
-#define SPLIT_PARTS 8u /* A batch without a result is retried in this many parts. */
+#define SHARE_ROWS_MIN 32u /* A batch of write-throughs is not divided into smaller shares. */
+#define SPLIT_PARTS 8u     /* A batch without a result is retried in this many parts. */
 
 struct backlog_item {
     struct index_node node;
@@ -218,6 +219,7 @@ static bool take_from_list(struct worker_thread *worker, enum backlog_list list,
     uint32_t n_least = source->backlog.retry_batch;
     uint64_t bytes = 0, now_ms = clock_boot_ms();
 
+    if (n_most > worker_batch_max(worker, true)) n_most = worker_batch_max(worker, true);
     for (uint32_t k = 0; k < n; k++) {
         uint32_t i = source->backlog.next_partition++ % n;
         struct backlog_queue *queue = &source->backlog.of[i][list];
@@ -243,6 +245,15 @@ static bool take_from_list(struct worker_thread *worker, enum backlog_list list,
     return false;
 }
 
+/* share_of_thread() leaves writes to the threads that will be free soon, because clients wait. */
+static uint32_t share_of_thread(const struct source *source)
+{
+    size_t n = source->backlog.by_name.n / source->settings.n_threads;
+
+    if (!LIST_EMPTY(&source->idle_writers)) return 1;
+    return n > SHARE_ROWS_MIN ? (uint32_t)n : SHARE_ROWS_MIN;
+}
+
 /* A batch is as slow as its slowest row, so writes whose clients wait share one only if no other
  * thread is free. Write-behind uses one thread unless a batch is slow or the backlog is filling up,
  * because the writes of a key are combined while they wait. */
@@ -259,7 +270,7 @@ uint64_t backlog_take(struct worker_thread *worker)
     worker->is_retrying = worker->n_items != 0;
     source->backlog.n_retrying += worker->is_retrying;
     if (worker->n_items == 0 && now_ms >= due_ms[BACKLOG_NEW]) {
-        uint32_t n_most = is_through && !LIST_EMPTY(&source->idle_writers) ? 1 : worker->capacity;
+        uint32_t n_most = is_through ? share_of_thread(source) : worker->capacity;
         bool is_filling =
             source->backlog.bytes > LOAD_RELAXED(source->settings.backlog_max_bytes) / 4;
 

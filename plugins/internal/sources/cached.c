@@ -134,7 +134,7 @@ int cached_put(struct call *call, const struct source *source, const struct stor
 
     if (row.value.data == NULL) state_remove(key);
     else if (source->layout->type == SOURCE_HASH) rc = put_fields(call, key, row.value, expires_ms);
-    else rc = state_put(key, row.value, expires_ms);
+    else rc = state_put_row(key, row.value, expires_ms);
     return rc != 0 ? rc : note_current(source, key, row.value.data == NULL, row.current_ms);
 }
 

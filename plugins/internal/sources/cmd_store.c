@@ -37,7 +37,7 @@ void verb_read(const struct source_call *c)
     struct value_view view = {0};
 
     if (e != NULL && delays_outcome(c)) return;
-    int rc = e != NULL && call_is_string(e) ? value_read(c->key->partition, e, &view) : 1;
+    int rc = state_kind_of_entry(e) != STATE_NONE ? value_read(c->key->partition, e, &view) : 1;
 
     if (rc == 0) reply_bulk(c->call->reply, view.at, view.bytes);
     else verb_reply(c, rc, "none");

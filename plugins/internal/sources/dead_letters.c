@@ -1,5 +1,5 @@
 /* This file appends to the dead-letter stream, and implements the commands with which loomctl
- * retries and discards writes. */
+ * retries, discards and restores writes. */
 #include <inttypes.h>
 
 #include "core/base/mem.h"
@@ -8,6 +8,7 @@
 #include "plugins/internal/sources/cached.h"
 #include "plugins/internal/sources/cmd_source.h"
 #include "plugins/internal/sources/command_keys.h"
+#include "plugins/internal/sources/reserve.h"
 
 /* An empty stream takes a letter of any size. */
 static bool letter_fits(const struct store_key *stream, size_t bytes)
@@ -15,6 +16,32 @@ static bool letter_fits(const struct store_key *stream, size_t bytes)
     const loom_entry *e = partition_find(stream, STORE_PEEK);
 
     return e == NULL || entry_charge(e) + bytes <= LOAD_RELAXED(sources.letters_max_bytes);
+}
+
+static struct store_key seal_key(const struct call *call)
+{
+    struct store_key seal;
+
+    store_key_make(call->store, slice_of_text(SOURCE_STATE_SEAL), call->session->db, &seal);
+    return seal;
+}
+
+static bool is_sealed(const struct store_key *seal)
+{
+    return state_kind_of_entry(partition_find(seal, STORE_PEEK)) == STATE_SEAL;
+}
+
+/* append_letter() runs an XADD. It returns LOOM_E_STATE if the stream belongs to an application. */
+static int append_letter(const struct source_call *c, uint32_t argc, const struct loom_slice *argv)
+{
+    const struct store_key seal = seal_key(c->call);
+
+    if (is_sealed(&seal)) return run_on_key(c->call, c->key, argc, argv, NULL);
+    if (partition_find(c->key, STORE_PEEK) != NULL) return LOOM_E_STATE;
+    int rc = state_put(&seal, slice_of("", 0), 0);
+
+    if (rc == 0 && (rc = run_on_key(c->call, c->key, argc, argv, NULL)) != 0) state_remove(&seal);
+    return rc;
 }
 
 void verb_letter(const struct source_call *c)
@@ -43,11 +70,12 @@ void verb_letter(const struct source_call *c)
     /* clang-format on */
     uint32_t argc = sizeof argv / sizeof *argv - (has_value ? 0 : 2);
     int rc = letter_fits(c->key, value.len + 2 * owner.key.len + c->text.len)
-                 ? run_on_key(call, c->key, argc, argv, NULL)
+                 ? append_letter(c, argc, argv)
                  : LOOM_E_LIMIT;
 
     if (rc == LOOM_E_LIMIT) call_error(call, "the stream is full. Run loomctl source list");
     else if (rc == LOOM_E_UNSUPPORTED) call_error(call, "streams are disabled. Enable them");
+    else if (rc == LOOM_E_STATE) call_error(call, RESERVE_OCCUPIED, sources.state_db);
     else verb_reply(c, rc, "OK");
 }
 
@@ -110,14 +138,40 @@ static void run_discard_letters(struct call *call)
         argv[0] = slice_of_text("xdel");
         rc = run_on_key(call, call->keys, call->argc, argv, &n_removed);
     }
-    if (rc == 0 && run_on_key(call, call->keys, 2, length, &n_left) == 0 && n_left == 0)
+    if (rc == 0 && run_on_key(call, call->keys, 2, length, &n_left) == 0 && n_left == 0) {
+        const struct store_key seal = seal_key(call);
+
         state_remove(call->keys);
+        if (is_sealed(&seal)) state_remove(&seal);
+    }
     mem_free(MEM_BUFFER, argv);
     if (rc == LOOM_E_INVALID)
         call_error(call, "expected the key " STATE_LETTERS_KEY " of database %u, and stream IDs",
                    sources.state_db);
     else if (rc != 0) call_failed(call, rc);
     else reply_int(call->reply, n_removed);
+}
+
+/* run_adopt() accepts any database, because the backup may have another state database. It can be
+ * repeated, but does not replace a write that it cannot know. */
+static void run_adopt(struct call *call)
+{
+    enum state_kind kind = state_kind_of(call->argv[1]);
+    struct pending_write write = {0}, old;
+    struct value_view view;
+    int rc = pending_write_get(call->keys, &old, &view);
+
+    value_release(&view);
+    if (kind != STATE_SEAL &&
+        (kind != STATE_PENDING || !pending_write_parse(call->argv[2], &write)))
+        call_error(call, "expected the name and the value of a source's record in a backup");
+    else if (rc == 1 && old.version != write.version)
+        call_error(call, "this key holds a write that has not reached its source yet. Wait until "
+                         "the backlog is empty");
+    else if (rc == 0 && (rc = state_put(call->keys, call->argv[2], 0)) == LOOM_E_STATE)
+        call_error(call, RESERVE_OCCUPIED, call->session->db);
+    else if (rc < 0) call_failed(call, rc);
+    else reply_ok(call->reply);
 }
 
 static void remove_if_stranded(void *n_removed, const struct store_key *key)
@@ -148,16 +202,22 @@ static void run_abandon(struct call *call)
 /* COMMAND_ADMIN would write the values to the audit log. */
 #define OPERATOR (COMMAND_WRITE | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT)
 #define OPERATOR_ACL .acl.categories = LOOM_CATEGORY_ADMIN, .acl.redis_commands = ""
+/* A record names a key of any database, so the user needs all keys and all databases. */
+#define RECORD_KEY CMD_KEYS(1, 1, 1), .shape = SHAPE_ALL_DBS
 
 const struct command sources_commands[] = {
     CMD_DEF("loom.requeue", run_requeue, -3, OPERATOR, "server", "1.0.0", "record version [value]",
             "Makes a dead letter of a source a pending write again, for loomctl source retry.",
-            CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL,
+            RECORD_KEY, LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL,
             .properties = LOOM_CMD_NO_VALUE_READ | LOOM_CMD_NO_LOAD),
     CMD_DEF("loom.queued", run_queued, 2, COMMAND_READ | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
             "server", "1.0.0", "record",
             "Returns the version of a source's pending write, or 0, for loomctl source retry.",
-            CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_READ), OPERATOR_ACL),
+            RECORD_KEY, LOOM_PERMS(LOOM_PERM_READ), OPERATOR_ACL),
+    CMD_DEF("loom.adopt", run_adopt, 3, OPERATOR | COMMAND_GROWS, "server", "1.0.0", "record value",
+            "Creates the state of a source from a record of a backup, for loomctl restore.",
+            RECORD_KEY, LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL,
+            .properties = LOOM_CMD_NO_VALUE_READ | LOOM_CMD_NO_LOAD),
     CMD_DEF("loom.discard", run_discard_letters, -3, OPERATOR, "server", "1.0.0", "key id [id ...]",
             "Removes dead letters of sources, for loomctl source discard.", CMD_KEYS(1, 1, 1),
             LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL,

@@ -78,8 +78,7 @@ static bool has_write_in_flight(const struct source *source, const struct store_
 
     if (!source_writes_through(source)) return false;
     state_key_make(source, key, STATE_PENDING, &state);
-    return partition_find(&state.key, STORE_PEEK) != NULL &&
-           !guarded_unit_has_opened(name_of_key(&state.key));
+    return partition_find(&state.key, STORE_PEEK) != NULL;
 }
 
 /* watched_row_may_differ() finds the changes that leave a key as it is: a write-through in flight,
@@ -110,7 +109,11 @@ static bool guard_transaction(struct call *exec, struct transaction *t)
         return false;
     }
     if (!has_declared_keys(exec, t)) return false;
-    bool is_unit = guarded_unit_begin(&unit, exec), has_run = transaction_run(exec, t);
+    bool is_unit = guarded_unit_begin(&unit, exec);
+
+    for (uint32_t i = 0; i < t->n_fingerprints; i++)
+        guarded_unit_note_key(t->fingerprints[i].key, t->fingerprints[i].db);
+    bool has_run = transaction_run(exec, t);
 
     return (!is_unit || guarded_unit_end(&unit)) && has_run;
 }
@@ -124,12 +127,6 @@ static void guard_script(struct call *call)
 
     run_unwrapped(call);
     if (is_unit) guarded_unit_end(&unit);
-}
-
-static void guard_publish(struct call *call)
-{
-    if (guarded_unit != NULL) guarded_unit->has_published = true;
-    run_unwrapped(call);
 }
 
 /* ---- commands that a source refuses ---------------------------------------------------------- */
@@ -231,23 +228,6 @@ static void guard_sort(struct call *call)
     else run_unwrapped(call);
 }
 
-/* replaces_pending_write() returns true if a restore would replace a write that it cannot know. */
-static bool replaces_pending_write(struct call *call)
-{
-    struct pending_write write;
-    struct value_view view;
-
-    if (call->session->db != sources.state_db ||
-        !(call->command->properties & PROPERTY_RESTORES_BACKUP) ||
-        state_kind_of(name_of_key(call->keys)) != STATE_PENDING)
-        return false;
-    int found = pending_write_get(call->keys, &write, &view);
-
-    value_release(&view);
-    return found != 0 && !call_error(call, "this key holds a write that has not reached its source "
-                                           "yet. Wait until the backlog is empty");
-}
-
 /* ---- commands with keys ---------------------------------------------------------------------- */
 
 static bool is_exempt(const struct call *call)
@@ -257,7 +237,7 @@ static bool is_exempt(const struct call *call)
 
 static bool is_refused(struct call *call)
 {
-    return reserve_refuses(call, true) || replaces_pending_write(call) ||
+    return reserve_refuses(call, true) ||
            (LOAD_RELAXED(sources.has_refusals) && !refusals_admit(call));
 }
 
@@ -294,15 +274,6 @@ static bool check_keys(struct call *call, uint32_t *ret_uses)
     return missing == NULL;
 }
 
-static void note_old_rows(const struct call *call, uint32_t uses)
-{
-    for (uint32_t i = 0; guarded_unit != NULL && (uses & KEY_LOADS) && i < call->n_keys; i++) {
-        const struct source *source = source_of(name_of_key(&call->keys[i]), call->session->db);
-
-        guarded_unit->has_old_row |= source != NULL && has_write_in_flight(source, &call->keys[i]);
-    }
-}
-
 static void guard_keys(struct call *call)
 {
     struct guarded_unit unit;
@@ -312,7 +283,6 @@ static void guard_keys(struct call *call)
         return;
     bool is_unit = (uses & KEY_WRITES) && guarded_unit_begin(&unit, call);
 
-    note_old_rows(call, uses);
     if (uses & KEY_WRITES) guard_write(call, uses);
     else run_unwrapped(call);
     if (is_unit) guarded_unit_end(&unit);
@@ -402,7 +372,6 @@ static void select_guard(const struct command *c, void (**run)(struct call *call
         if (has_data_keys(c) && (refuses_keys || has_two_dbs)) *run = guard_refusals;
     } else if (c->shape == SHAPE_KEY_PATTERNS) *run = guard_sort;
     else if (has_data_keys(c)) *run = c->flags & COMMAND_SCRIPT ? guard_script : guard_keys;
-    else if (c->flags & COMMAND_PUBLISHES) *run = guard_publish;
 }
 
 void guard_set_refusing(bool is_refusing)
@@ -415,5 +384,6 @@ void guard_wrap_commands(void)
 {
     command_wrapper.select = select_guard;
     if (sources.n != 0) command_wrapper.transaction = guard_transaction;
+    if (sources.n != 0) command_wrapper.nested = guarded_unit_note_call;
     command_wrap_all();
 }

@@ -16,7 +16,7 @@
 #define GUARD_UNCONFIRMED "UNCERTAIN source %s has not confirmed the write %.*s"
 #define GUARD_ONE_ROW                                                                              \
     "ERR source %s has write = through, so a command, transaction or script that writes a row "    \
-    "must change nothing else. Send separate commands"
+    "must use no other key and change nothing else. Send separate commands"
 #define GUARD_WRONGTYPE "WRONGTYPE the keys of source %s have the type %s"
 #define GUARD_TYPE_OF(source)                                                                      \
     (source)->name, source_layout(source)->type == SOURCE_HASH ? "hash" : "string"
@@ -42,13 +42,14 @@ void guard_write(struct call *call, uint32_t uses);
 
 /* On a node with a log, a command, transaction or script is one unit. If a source that writes
  * refuses a part of it, all of it is rolled back. A write-through is rolled back too, and only its
- * pending write stays, so that no client sees a value that the database may still reject. */
+ * pending write stays, so that no client sees a value that the database may still reject. It takes
+ * effect later than it has run, so it must not depend on any other key. */
 struct guarded_unit {
     struct call *call;
     struct effects_savepoint savepoint;
     size_t reply_bytes, reply_offset;
-    bool has_published;
-    bool has_old_row;      /* True if it has read a row whose write-through is in flight. */
+    uint64_t key_hash;     /* This identifies the first key that the unit has used, or is 0. */
+    bool uses_more;        /* True if it has used a second key or all keys, or has published. */
     struct source *source; /* The source of the write-through, or NULL. */
     struct state_key pending;
     char refusal[320];
@@ -59,6 +60,9 @@ extern _Thread_local struct guarded_unit *guarded_unit; /* The open unit, or NUL
  * guarded_unit_end() must follow, which returns false if it has replaced the reply. */
 bool guarded_unit_begin(struct guarded_unit *unit, struct call *call);
 bool guarded_unit_end(struct guarded_unit *unit);
+/* These two functions note the keys that the open unit uses, if there is one. */
+void guarded_unit_note_key(struct loom_slice name, uint8_t db);
+void guarded_unit_note_call(const struct call *call);
 /* guarded_unit_note_row() notes the pending write of a write-through, which has PENDING_OPEN. It
  * returns false if the unit has written another row. */
 bool guarded_unit_note_row(struct source *source, const struct store_key *pending);

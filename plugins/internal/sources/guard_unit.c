@@ -6,8 +6,10 @@
 #include "core/base/mem.h"
 #include "core/base/text.h"
 #include "core/command/pending_reply.h"
+#include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/common/metadata.h"
 #include "plugins/internal/sources/backlog.h"
+#include "plugins/internal/sources/command_keys.h"
 #include "plugins/internal/sources/guard.h"
 
 #define REPLY_EXTRA_BYTES                                                                          \
@@ -53,12 +55,41 @@ bool guarded_unit_begin(struct guarded_unit *unit, struct call *call)
     unit->call = call;
     unit->reply_bytes = call->reply->bytes;
     unit->reply_offset = reply_waiting(call->reply);
-    unit->has_published = unit->has_old_row = false;
+    unit->key_hash = 0;
+    unit->uses_more = false;
     unit->source = NULL;
     *unit->refusal = '\0';
     effects_begin(&unit->savepoint, &call->executor->effects, call->store);
     guarded_unit = unit;
+    if (!call_is_exec(call)) guarded_unit_note_call(call);
     return true;
+}
+
+void guarded_unit_note_key(struct loom_slice name, uint8_t db)
+{
+    if (guarded_unit == NULL || guarded_unit->uses_more) return;
+    uint64_t hash = hash_key(name.data, name.len, db, sources.seed) | 1;
+
+    guarded_unit->uses_more = guarded_unit->key_hash != 0 && guarded_unit->key_hash != hash;
+    guarded_unit->key_hash = hash;
+}
+
+void guarded_unit_note_call(const struct call *call)
+{
+    const struct command *c = call->command;
+    struct key_positions keys = {0};
+
+    if (guarded_unit == NULL || guarded_unit->uses_more) return;
+    bool uses_keyspace = c->first_key == 0 && !(c->flags & COMMAND_SCRIPT) &&
+                         (c->flags & (COMMAND_ROUTED | COMMAND_INSPECTS));
+
+    guarded_unit->uses_more = uses_keyspace || (c->flags & COMMAND_PUBLISHES) ||
+                              command_other_db(call) != call->session->db;
+    /* A key that a script only declares selects its Raft group. A plugin's own code may read it. */
+    if (!command_runs_script(c) || c->api_def != NULL)
+        command_key_positions(c, call->argc, call->argv, &keys);
+    for (uint32_t i = 0; i < keys.n; i++)
+        guarded_unit_note_key(call->argv[key_positions_at(&keys, i)], call->session->db);
 }
 
 bool guarded_unit_note_row(struct source *source, const struct store_key *pending)
@@ -75,30 +106,26 @@ bool guarded_unit_note_row(struct source *source, const struct store_key *pendin
 
 /* ---- write-through --------------------------------------------------------------------------- */
 
-static bool changes_script_cache(const struct effect_record *record)
+static bool changes_metadata(const struct effect_record *record)
 {
-    return (record->kind == EFFECT_METADATA_ADD || record->kind == EFFECT_METADATA_REMOVE) &&
-           record->body.len > 1 && (uint8_t)record->body.data[1] < METADATA_LIBRARY;
+    return record->kind == EFFECT_METADATA_ADD || record->kind == EFFECT_METADATA_REMOVE;
 }
 
-static bool changes_only_row(const struct guarded_unit *unit)
+static bool changes_script_cache(const struct effect_record *record)
 {
-    const struct loom_slice pending = name_of_key(&unit->pending.key);
+    return changes_metadata(record) && record->body.len > 1 &&
+           (uint8_t)record->body.data[1] < METADATA_LIBRARY;
+}
+
+/* Functions and users are the data that a unit can change without a key. */
+static bool uses_only_row(const struct guarded_unit *unit)
+{
     size_t offset = unit->savepoint.position.redo;
     struct effect_record record;
 
-    while (guard_next_effect(&offset, effects_current->redo.bytes, &record)) {
-        bool is_of_state = record.db == sources.state_db && record.key.len >= STATE_HEAD_BYTES;
-
-        if ((record.kind == EFFECT_DELETE && record.number != EFFECT_DELETED) ||
-            changes_script_cache(&record))
-            continue;
-        if ((!is_of_state && record.db != unit->source->layout->db) ||
-            !slice_equal(is_of_state ? state_client_key(record.key) : record.key,
-                         state_client_key(pending)))
-            return false;
-    }
-    return !unit->has_published;
+    while (guard_next_effect(&offset, effects_current->redo.bytes, &record))
+        if (changes_metadata(&record) && !changes_script_cache(&record)) return false;
+    return !unit->uses_more;
 }
 
 /* encode_write() adds the reply to the open pending write. It sets a refusal if it fails. */
@@ -165,7 +192,7 @@ static bool keep_only_write(struct guarded_unit *unit)
 
     /* Without an open write, the unit has been rolled back already, for example by a timeout. */
     if (rc < 0) effects_fail_for_memory(effects_current);
-    else if (rc == 1 && (write.flags & PENDING_OPEN) && changes_only_row(unit))
+    else if (rc == 1 && (write.flags & PENDING_OPEN) && uses_only_row(unit))
         encoded = encode_write(unit, &write);
     else if (rc == 1 && (write.flags & PENDING_OPEN))
         snprintf(unit->refusal, sizeof unit->refusal, GUARD_ONE_ROW, unit->source->name);
@@ -188,9 +215,6 @@ bool guarded_unit_end(struct guarded_unit *unit)
 {
     ASSERT(guarded_unit == unit);
     guarded_unit = NULL;
-    /* Two units could otherwise each write a row that depends on the old value of the other. */
-    if (unit->source != NULL && unit->has_old_row && *unit->refusal == '\0')
-        strcpy(unit->refusal, GUARD_BUSY);
     bool is_replaced = unit->source != NULL && *unit->refusal == '\0' && keep_only_write(unit);
 
     if (*unit->refusal != '\0') {

@@ -15,9 +15,8 @@ static struct job *job_new(struct source *source, struct loom_slice key)
     if (job == NULL) return NULL;
     *job = (struct job){.source = source,
                         .n_refs = 2,
-                        .since_ms = clock_boot_ms(),
-                        .until_ms = clock_boot_ms() + 2 * job_load_limit_ms(source),
                         .key = slice_of(memcpy(job + 1, key.data, key.len), key.len)};
+    job_restart_clock(job);
     return job;
 }
 

@@ -51,6 +51,13 @@ static inline uint64_t job_load_limit_ms(const struct source *source)
     return source->settings.timeout_ms + 2 * (uint64_t)SOURCE_CLAIM_SLACK_MS;
 }
 
+/* job_restart_clock() lets a job that is not running wait as long as a new one. */
+static inline void job_restart_clock(struct job *job)
+{
+    job->since_ms = clock_boot_ms();
+    job->until_ms = job->since_ms + 2 * job_load_limit_ms(job->source);
+}
+
 /* job_join_load() returns a reference to the key's load, which it queues if necessary. It returns
  * NULL if there are too many loads or memory is exhausted. */
 struct job *job_join_load(struct source *source, struct loom_slice key, uint64_t client);

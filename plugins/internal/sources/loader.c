@@ -11,6 +11,7 @@
 /* A row that has arrived within this time answers a GET at once, while it is still being cached. A
  * slower one may have been invalidated long ago, which only the attempt to cache it shows. */
 #define QUICK_LOAD_NS 25000000u
+#define RENEW_EVERY_MS 250u
 
 /* ---- the circuit breaker, with sources.lock held --------------------------------------------- */
 
@@ -65,6 +66,7 @@ static void take_loads(struct worker_thread *worker)
             !LIST_EMPTY(&source->idle_loaders))
             break;
         if (worker->n_items * source->row_bytes > WORKER_BATCH_BYTES ||
+            worker->n_items >= worker_batch_max(worker, false) ||
             (item = worker_add_item(worker, job->key)) == NULL)
             break;
         TAILQ_REMOVE(&source->queued, job, link);
@@ -195,18 +197,30 @@ static bool pass_row(struct work_item *item)
     return true;
 }
 
+/* load_again() gives a row for which its batch had no time to the next free thread. */
+static void load_again(struct job *job)
+{
+    job_restart_clock(job);
+    TAILQ_INSERT_TAIL(&job->source->queued, job, link);
+    workers_wake_one(&job->source->idle_loaders);
+}
+
 static void end_claimed(struct work_item *item)
 {
     struct job *job = item->job;
     bool is_cached = item_replied(item, "ready");
 
+    item->is_ended = true;
+    if (item->is_cut_off && job->n_refs > 1) {
+        load_again(job);
+        return;
+    }
     job->wants_row = pass_row(item);
     job->offers_row |= job->wants_row && (is_cached || item->reply_type == '-');
     if (item_has_failed(item))
         job_finish(job, item_replied(item, "stale ") ? JOB_STALE : JOB_FAILED, item->error);
     else if (item->result == ITEM_DEFERRED || is_cached) job_finish(job, JOB_DONE, "");
     else job_finish(job, JOB_UNCACHED, item->reply_type == '-' ? item->reply.data : "");
-    item->is_ended = true;
 }
 
 static void cache_results(struct worker_thread *worker)
@@ -234,7 +248,18 @@ static void cache_results(struct worker_thread *worker)
     requests_wake(sources.server);
 }
 
-static void call_load(struct worker_thread *worker)
+/* renew_queued() lets the loads of a large command wait for as long as its other loads succeed. */
+static void renew_queued(struct worker_thread *worker, uint64_t client)
+{
+    struct job *job;
+
+    if (client == 0 || worker->n_answered == 0 || clock_boot_ms() < worker->due_ms) return;
+    worker->due_ms = clock_boot_ms() + RENEW_EVERY_MS;
+    TAILQ_FOREACH(job, &worker->source->queued, link)
+    if (job->client == client) job_restart_clock(job);
+}
+
+static void call_load(struct worker_thread *worker, uint64_t client)
 {
     struct source *source = worker->source;
     uint64_t start_ns = clock_monotonic_ns();
@@ -249,6 +274,7 @@ static void call_load(struct worker_thread *worker)
     source->n_loading--;
     if (n_found != 0) source->row_bytes = worker->found_bytes / n_found;
     breaker_record(worker);
+    renew_queued(worker, client);
     pthread_mutex_unlock(&sources.lock);
 }
 
@@ -256,8 +282,10 @@ void loader_step(struct worker_thread *worker)
 {
     take_loads(worker);
     if (worker->n_items == 0) return;
+    const uint64_t client = worker->items[worker->n_items - 1]->job->client;
+
     worker->layout = source_layout(worker->source);
     claim_keys(worker);
-    if (select_claimed(worker)) call_load(worker);
+    if (select_claimed(worker)) call_load(worker, client);
     cache_results(worker);
 }

@@ -85,6 +85,11 @@ static int sources_prepare(struct server *server, struct error *error)
 {
     sources.server = server;
     key_uses_init();
+    if (state_register_type() != 0)
+        return error_set(error, LOOM_E_LIMIT,
+                         "cannot add the type " SOURCE_STATE_TYPE
+                         ": a plugin has that name, or there "
+                         "are too many types. Disable a command plugin, or the plugin sources");
     int rc = sources_configure(server->config, &server->plugin_now_ms, error);
 
     if (rc != 0) return rc;

@@ -56,11 +56,48 @@ static bool batch_stores(const struct loom_source_batch *batch)
     return ((const struct worker_thread *)batch)->is_storing;
 }
 
+/* answered_row() is open_row() for a result that the database has given. */
+static struct work_item *answered_row(struct loom_source_batch *batch, uint32_t index,
+                                      bool is_proper, const char *function)
+{
+    struct worker_thread *worker = (struct worker_thread *)batch;
+    struct work_item *item = open_row(batch, index, is_proper, function);
+
+    if (item == NULL) return NULL;
+    worker->n_answered++;
+    worker->answered_ms = clock_boot_ms();
+    return item;
+}
+
+/* is_out_of_time() returns true if a failure means only that the batch was too large: the call is
+ * at the end of its time, and the database has kept answering. An atomic batch of writes has no
+ * answer before its end, so LOOM_SOURCE_ROW_BUSY is enough to show that its database works. */
+static bool is_out_of_time(const struct worker_thread *worker, int reason)
+{
+    const struct loom_source_batch *batch = &worker->batch;
+
+    if (reason == LOOM_SOURCE_REJECTED || batch->n_rows == 1 ||
+        clock_boot_ms() + 1 < worker->called_ms + batch->timeout_ms - batch->timeout_ms / 8)
+        return false;
+    return (worker->n_answered > 0 &&
+            worker->answered_ms >= worker->called_ms + batch->timeout_ms / 2) ||
+           (worker->is_storing && reason == LOOM_SOURCE_ROW_BUSY);
+}
+
+static void cut_off(struct work_item *item)
+{
+    item->is_cut_off = true;
+    item_fail(item, item->worker->is_storing ? item->result : ITEM_DEFERRED,
+              "timed out behind other writes. Raise threads or timeout in [%s]",
+              item->worker->source->section);
+}
+
 static LOOM_PRINTF(4, 5) void on_row_failed(struct loom_source_batch *batch, uint32_t index,
                                             int reason, const char *format, ...)
 {
     bool is_known = reason >= LOOM_SOURCE_REJECTED && reason <= LOOM_SOURCE_UNKNOWN;
     bool is_for_all = index == LOOM_SOURCE_ALL_ROWS;
+    bool is_late = is_out_of_time((struct worker_thread *)batch, reason);
     char text[SOURCE_ERROR_BYTES];
     struct work_item *item;
     va_list args;
@@ -68,12 +105,14 @@ static LOOM_PRINTF(4, 5) void on_row_failed(struct loom_source_batch *batch, uin
     va_start(args, format);
     worker_format_error(text, format, args);
     va_end(args);
-    for (uint32_t i = is_for_all ? 0 : index; i < batch->n_rows && i <= index; i++)
-        if ((item = open_row(batch, i, true, NULL)) != NULL)
-            item_fail(item,
-                      is_known ? (enum item_result)(ITEM_REJECTED + reason - LOOM_SOURCE_REJECTED)
-                               : ITEM_UNKNOWN,
-                      "%s", text);
+    for (uint32_t i = is_for_all ? 0 : index; i < batch->n_rows && i <= index; i++) {
+        if ((item = open_row(batch, i, true, NULL)) == NULL) continue;
+        item_fail(item,
+                  is_known ? (enum item_result)(ITEM_REJECTED + reason - LOOM_SOURCE_REJECTED)
+                           : ITEM_UNKNOWN,
+                  "%s", text);
+        if (is_late) cut_off(item);
+    }
 }
 
 extern int mallctl(const char *, void *, size_t *, void *, size_t) __attribute__((weak));
@@ -146,7 +185,7 @@ static void on_row_found(struct loom_source_batch *batch, uint32_t index, const 
                          size_t bytes, uint64_t ttl_ms)
 {
     struct work_item *item =
-        open_row(batch, index, !batch_stores(batch) && !batch->wants_fields, "found");
+        answered_row(batch, index, !batch_stores(batch) && !batch->wants_fields, "found");
     char *to = item != NULL ? allocate_value(item, bytes, ttl_ms) : NULL;
 
     if (to != NULL && bytes != 0) memcpy(to, value, bytes);
@@ -164,7 +203,7 @@ static size_t repeated_name(const struct loom_slice *pairs, size_t n_fields)
 static void on_fields_found(struct loom_source_batch *batch, uint32_t index,
                             const struct loom_slice *pairs, size_t n_fields, uint64_t ttl_ms)
 {
-    struct work_item *item = open_row(batch, index, batch->wants_fields, "found_fields");
+    struct work_item *item = answered_row(batch, index, batch->wants_fields, "found_fields");
     uint64_t bytes = 0;
     size_t repeated;
     char *to;
@@ -188,21 +227,21 @@ static void on_fields_found(struct loom_source_batch *batch, uint32_t index,
 
 static void on_row_absent(struct loom_source_batch *batch, uint32_t index)
 {
-    struct work_item *item = open_row(batch, index, !batch_stores(batch), "absent");
+    struct work_item *item = answered_row(batch, index, !batch_stores(batch), "absent");
 
     if (item != NULL) item->result = ITEM_ABSENT;
 }
 
 static void on_row_stored(struct loom_source_batch *batch, uint32_t index)
 {
-    struct work_item *item = open_row(batch, index, batch_stores(batch), "stored");
+    struct work_item *item = answered_row(batch, index, batch_stores(batch), "stored");
 
     if (item != NULL) item->result = ITEM_STORED;
 }
 
 static void on_row_not_applied(struct loom_source_batch *batch, uint32_t index)
 {
-    struct work_item *item = open_row(batch, index, batch_stores(batch), "not_applied");
+    struct work_item *item = answered_row(batch, index, batch_stores(batch), "not_applied");
 
     if (item != NULL) item->result = ITEM_NOT_APPLIED;
 }
@@ -230,6 +269,22 @@ static const struct work_item *best_item(const struct loom_source_batch *batch)
     return best;
 }
 
+/* adjust_batch_max() aims at batches that take between a quarter and a half of the timeout. */
+static void adjust_batch_max(struct worker_thread *worker)
+{
+    const struct loom_source_batch *batch = &worker->batch;
+    uint32_t *limit = &worker->source->n_rows_in_time[worker->is_storing], n = LOAD_RELAXED(*limit);
+    bool is_cut_off = false;
+
+    for (uint32_t i = 0; i < batch->n_rows; i++) is_cut_off |= item_of_row(batch, i)->is_cut_off;
+    if (is_cut_off)
+        STORE_RELAXED(*limit,
+                      1 + (worker->n_answered > 0 ? worker->n_answered / 2 : batch->n_rows / 8));
+    else if (n != 0 && batch->n_rows >= n &&
+             clock_boot_ms() < worker->called_ms + batch->timeout_ms / 4)
+        STORE_RELAXED(*limit, 2 * n);
+}
+
 uint32_t worker_call(struct worker_thread *worker, bool stores,
                      void (*flush)(struct worker_thread *worker))
 {
@@ -239,7 +294,7 @@ uint32_t worker_call(struct worker_thread *worker, bool stores,
     ITEMS_EACH (item, worker)
         if (item->result == ITEM_CALLED) worker->rows[n++] = &item->row;
     if (n == 0) return 0;
-    worker->found_bytes = 0;
+    worker->found_bytes = worker->n_answered = 0;
     worker->is_storing = stores;
     worker->flush = flush;
     worker->batch = (struct loom_source_batch){.struct_size = sizeof worker->batch,
@@ -260,10 +315,11 @@ uint32_t worker_call(struct worker_thread *worker, bool stores,
     STORE_RELAXED(worker->called_ms, clock_boot_ms());
     (stores ? source->ops->store : source->ops->load)(source->instance->self, worker->plugin_state,
                                                       &worker->batch);
-    STORE_RELAXED(worker->called_ms, 0);
     charge_plugin_heap(worker, 0);
     on_row_failed(&worker->batch, LOOM_SOURCE_ALL_ROWS, LOOM_SOURCE_UNKNOWN,
                   "the plugin has reported no result");
+    adjust_batch_max(worker);
+    STORE_RELAXED(worker->called_ms, 0);
     prober_record(worker, best_item(&worker->batch));
     return n;
 }

@@ -56,15 +56,16 @@ static void count_state(const struct partition *p, struct state_counts change)
 static void reserve_on_entry(const struct partition *p, const loom_entry *e, int change)
 {
     const struct loom_slice name = slice_of(loom_entry_key(e), e->key_bytes);
-    enum state_kind kind = state_kind_of(name);
+    enum state_kind kind = state_kind_of_entry(e);
 
     if (kind == STATE_NONE) return;
     const struct source *source = kind == STATE_PENDING ? state_source_of(name) : NULL;
     int n_pending = kind == STATE_PENDING ? change : 0;
+    int n_letters = kind == STATE_SEAL ? change : 0; /* The seal also counts for its stream. */
 
-    count_state(p, (struct state_counts){change, n_pending,
+    count_state(p, (struct state_counts){change + n_letters, n_pending,
                                          source == NULL || !source->env.stores ? n_pending : 0,
-                                         kind == STATE_LETTERS ? change : 0});
+                                         n_letters});
     /* An open write is about to be rolled back, so no thread needs to wake up for it. */
     if (kind == STATE_PENDING && (change < 0 || !guarded_unit_has_opened(name)))
         backlog_note_entry(p, e, change < 0);
@@ -82,12 +83,7 @@ static void reserve_on_cleared(const struct partition *p, uint8_t db)
 }
 
 /* The name of a state key contains a client's key, which CLIENT TRACKING must not reveal. */
-static bool reserve_is_private(const loom_entry *e)
-{
-    enum state_kind kind = state_kind_of(slice_of(loom_entry_key(e), e->key_bytes));
-
-    return kind != STATE_NONE && kind != STATE_LETTERS;
-}
+static bool reserve_is_private(const loom_entry *e) { return state_kind_of_entry(e) != STATE_NONE; }
 
 void reserve_open(struct store *store)
 {
@@ -129,6 +125,18 @@ static bool is_occupied_now(struct store *store)
     return false;
 }
 
+bool reserve_is_still_occupied(void)
+{
+    return LOAD_RELAXED(reserve.is_occupied) && is_occupied_now(sources.server->store);
+}
+
+static bool has_state_keys(const struct store *store)
+{
+    for (uint32_t i = 0; i < store_n_partitions(store); i++)
+        if (LOAD_RELAXED(state_counts[i].n_keys) > 0) return true;
+    return false;
+}
+
 /* A node without a section also executes the commands that other nodes forward. */
 static void wrap_commands(struct store *store, bool wraps)
 {
@@ -147,16 +155,16 @@ void reserve_update(void)
     struct store *store = sources.server->store;
     bool is_wanted = LOAD_RELAXED(sources.has_refusals);
 
-    if (sources.n == 0 && !is_wanted && !reserve_has_writes() && !LOAD_RELAXED(is_active)) return;
+    if (sources.n == 0 && !is_wanted && !LOAD_RELAXED(is_active) && !has_state_keys(store)) return;
     pthread_mutex_lock(&update_lock);
     bool was_refused = LOAD_RELAXED(reserve.is_occupied), is_occupied = is_occupied_now(store);
 
     SOURCES_EACH (source) is_wanted |= source_is_on(source);
-    if (is_occupied && !was_refused && sources.n != 0)
+    if (is_occupied && !was_refused && is_wanted)
         LOG_ERROR("source", "sources refused: " RESERVE_OCCUPIED, sources.state_db);
     STORE_RELAXED(reserve.is_occupied, is_occupied);
     STORE_RELAXED(reserve.is_reserved, reserve_has_writes() || (is_wanted && !is_occupied));
-    STORE_RELAXED(is_active, sources.n != 0 || is_wanted || LOAD_RELAXED(reserve.is_reserved));
+    STORE_RELAXED(is_active, sources.n != 0 || is_wanted || has_state_keys(store));
     server_enable_filter(sources.server, &refusals_filter, LOAD_RELAXED(is_active));
     wrap_commands(store, LOAD_RELAXED(is_active));
     /* The second call repairs the first if that has raced with a new pending write. */
@@ -174,10 +182,11 @@ struct key_sample {
 static void add_to_sample(void *arg, loom_entry *e)
 {
     struct key_sample *sample = arg;
-    enum state_kind kind = state_kind_of(slice_of(loom_entry_key(e), e->key_bytes));
+    const struct loom_slice name = slice_of(loom_entry_key(e), e->key_bytes);
+    enum state_kind kind = state_kind_of_entry(e);
 
-    sample->has_writes |= kind == STATE_PENDING || kind == STATE_LETTERS;
-    sample->has_others |= kind == STATE_NONE;
+    sample->has_writes |= kind == STATE_PENDING || kind == STATE_SEAL;
+    sample->has_others |= kind == STATE_NONE && state_kind_of(name) != STATE_LETTERS;
 }
 
 /* One key of an application ends the search. A busy partition leaves the last answer standing. */
@@ -226,13 +235,6 @@ static bool names_state_db(struct loom_slice argument)
     return bytes_to_u64(argument, &db) && db == sources.state_db;
 }
 
-static bool has_state_keys(const struct store *store)
-{
-    for (uint32_t i = 0; i < store_n_partitions(store); i++)
-        if (LOAD_RELAXED(state_counts[i].n_keys) > 0) return true;
-    return false;
-}
-
 /* count_keys_of_kind() returns the number of the call's keys that have this kind. */
 static uint32_t count_keys_of_kind(const struct call *call, enum state_kind kind, uint32_t *ret_all)
 {
@@ -252,22 +254,28 @@ static bool reads_stream(const struct command *c)
     return (c->flags & COMMAND_READ) && c->type != NULL && strcmp(c->type->name, "stream") == 0;
 }
 
+static bool is_any_source_on(void)
+{
+    SOURCES_EACH (source)
+        if (source_is_on(source)) return true;
+    return false;
+}
+
 /* is_harmless() is for a command in the reserved database. A restore may bring back the state while
  * no source is on, because switching one on marks all pending writes as unverified. */
 static bool is_harmless(const struct call *call)
 {
     const struct command *c = call->command;
-    bool is_any_on = false;
     uint32_t n_keys;
 
+    if (strcmp(c->name, "loom.adopt") == 0) return !is_any_source_on();
     if (c->shape == SHAPE_ALL_DBS || c->shape == SHAPE_TWO_DBS ||
-        (c->flags & (COMMAND_PUBLISHES | COMMAND_INTERNAL)) || !(c->flags & USES_DATA) ||
-        option_lists_word("loom.requeue, loom.queued", c->name))
+        (c->flags & (COMMAND_PUBLISHES | COMMAND_INTERNAL)) || !(c->flags & USES_DATA))
         return true;
-    if (reads_stream(c) || strcmp(c->name, "loom.discard") == 0)
-        return count_keys_of_kind(call, STATE_LETTERS, &n_keys) == n_keys;
-    SOURCES_EACH (source) is_any_on |= source_is_on(source);
-    return !is_any_on && (c->properties & PROPERTY_RESTORES_BACKUP);
+    return (reads_stream(c) || strcmp(c->name, "loom.discard") == 0 ||
+            ((c->properties & PROPERTY_RESTORES_BACKUP) && !reserve_applies() &&
+             !is_any_source_on())) &&
+           count_keys_of_kind(call, STATE_LETTERS, &n_keys) == n_keys;
 }
 
 static bool reaches_state(const struct call *call)
@@ -278,14 +286,15 @@ static bool reaches_state(const struct call *call)
 
     if (c->shape == SHAPE_TWO_DBS &&
         (names_state_db(call->argv[1]) || names_state_db(call->argv[2])))
-        return is_reserved || has_state_keys(call->store);
+        return is_reserved || has_state_keys(call->store) || LOAD_RELAXED(reserve.former_dbs) != 0;
     if (c->shape == SHAPE_CHOOSES_DB)
         return is_reserved && names_state_db(call->argv[1]) &&
                (call->is_from_script || session_in_multi(call->session));
     if (call->session->db != sources.state_db && command_other_db(call) != sources.state_db)
         return false;
-    /* While an application still uses the database, it must not create state for a section. */
-    if (!is_reserved && (sources.n == 0 || count_keys_of_kind(call, STATE_NONE, &n_keys) == n_keys))
+    /* While an application may use the database, it must not take the name of a state key. */
+    if (!is_reserved && (count_keys_of_kind(call, STATE_NONE, &n_keys) == n_keys ||
+                         (sources.n == 0 && !has_state_keys(call->store))))
         return false;
     return !is_harmless(call);
 }

@@ -38,6 +38,9 @@ void reserve_close(struct store *store);
 /* reserve_update() recomputes the two flags. The caller holds neither a partition's lock nor
  * sources.lock. */
 void reserve_update(void);
+/* reserve_is_still_occupied() does not wait for reserve_update() to notice that the keys of an
+ * application are gone, or that a restored stream has been sealed. */
+bool reserve_is_still_occupied(void);
 
 /* reserve_find_former() protects and reports the writes that a change of state_database has left
  * behind. It looks at most once per second, at a few keys of each database. One thread at a time

@@ -162,7 +162,7 @@ static int sources_can_apply(struct server *server, struct error *error)
                           (*source->configured->prefix == '\0' && !backlog_is_moving(source));
 
         pthread_mutex_unlock(&sources.lock);
-        if (LOAD_RELAXED(reserve.is_occupied) && !source_is_on(source) &&
+        if (reserve_is_still_occupied() && !source_is_on(source) &&
             *source->configured->prefix != '\0')
             return error_set(error, LOOM_E_CONFIG, RESERVE_OCCUPIED, sources.state_db);
         if (is_stalled && (moves_keys(source) || stops_writing))

@@ -91,6 +91,8 @@ struct source {
     struct plugin_instance *instance;
     const struct loom_source_ops *ops;
     struct loom_source_env env; /* What the instance can do, which may be more than is in use. */
+    /* The atomic limits for the rows of load() and of store(), or 0 until a call is too slow. */
+    uint32_t n_rows_in_time[2];
     struct source_stats stats;
 
     struct index loads; /* The unfinished load jobs by key (job.h). */

@@ -3,18 +3,29 @@
 
 #include "core/base/mem.h"
 #include "core/base/text.h"
-#include "core/command/call.h"
 #include "core/store/logged.h"
+#include "core/store/types.h"
 #include "plugins/common/pack.h"
 
 #define TAG_BYTES 4u
 #define MARK_HEAD_BYTES 9u
 #define PENDING_FORMAT 2u
-#define PENDING_FLAGS_OFFSET 1u
 #define PENDING_HEAD_BYTES (15u + LAYOUT_ID_BYTES)
 
 static const char hex_digits[] = "0123456789abcdef";
 static char tags[HASH_SLOTS][TAG_BYTES];
+/* The type has no command and no validate(), so no client can create or restore its values. */
+static const struct loom_type state_type = {
+    .struct_size = sizeof state_type, .version = 1, .name = SOURCE_STATE_TYPE};
+static uint8_t state_type_number;
+
+int state_register_type(void)
+{
+    int rc = state_type_number == 0 ? types_register(&state_type, TYPES_OWN_VENDOR) : 0;
+
+    if (rc == 0) state_type_number = types_kind(&state_type);
+    return rc;
+}
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
@@ -75,6 +86,7 @@ enum state_kind state_kind_of(struct loom_slice name)
 {
     if (!slice_begins(name, STATE_PREFIX)) return STATE_NONE;
     if (slice_equal_text(name, STATE_LETTERS_KEY)) return STATE_LETTERS;
+    if (slice_equal_text(name, SOURCE_STATE_SEAL)) return STATE_SEAL;
     if (name.len < STATE_HEAD_BYTES || name.len > STATE_HEAD_BYTES + SOURCE_KEY_MAX ||
         name.data[strlen(STATE_PREFIX)] != '{' || name.data[STATE_KIND_OFFSET - 1] != '}' ||
         memchr("mwop", name.data[STATE_KIND_OFFSET], 4) == NULL || id_of_name(name) == UINT64_MAX)
@@ -109,23 +121,43 @@ bool state_key_parse(struct loom_slice name, enum state_kind kind, struct state_
 
 /* ---- any key --------------------------------------------------------------------------------- */
 
+enum state_kind state_kind_of_entry(const loom_entry *e)
+{
+    if (e == NULL || entry_type_number(e) != state_type_number) return STATE_NONE;
+    return state_kind_of(slice_of(loom_entry_key(e), e->key_bytes));
+}
+
 /* Space is made first, so that a policy with an admission filter cannot refuse the key before the
  * waiting command has read it. */
-int state_put(const struct store_key *key, struct loom_slice value, uint64_t expires_ms)
+static int put_with_space(const struct store_key *key, struct store_put put)
 {
     loom_entry *old = partition_find(key, STORE_PEEK);
     uint64_t overhead_bytes = key->key.bytes + 4 * sizeof(loom_entry);
-    int rc = old != NULL && value_bytes(old) >= value.len
+    int rc = old != NULL && value_bytes(old) >= put.value.len
                  ? 0
-                 : partition_reserve(key, value.len + overhead_bytes);
+                 : partition_reserve(key, put.value.len + overhead_bytes);
 
     if (rc != 0) return rc;
-    return partition_put(key,
-                         &(struct store_put){.value = value,
-                                             .expires_ms = expires_ms,
-                                             .old = partition_find(key, STORE_PEEK),
-                                             .borrow = true},
-                         NULL);
+    put.old = partition_find(key, STORE_PEEK);
+    put.borrow = true;
+    return partition_put(key, &put, NULL);
+}
+
+/* If the key exists, only the difference is logged. */
+int state_put(const struct store_key *key, struct loom_slice value, uint64_t expires_ms)
+{
+    const loom_entry *old = partition_find(key, STORE_PEEK);
+
+    if (old != NULL && entry_type_number(old) != state_type_number) return LOOM_E_STATE;
+    return put_with_space(key, (struct store_put){.value = value,
+                                                  .expires_ms = expires_ms,
+                                                  .kind = state_type_number,
+                                                  .is_update = true});
+}
+
+int state_put_row(const struct store_key *key, struct loom_slice value, uint64_t expires_ms)
+{
+    return put_with_space(key, (struct store_put){.value = value, .expires_ms = expires_ms});
 }
 
 bool state_remove(const struct store_key *key)
@@ -143,6 +175,11 @@ static void collect_name(void *names, loom_entry *e)
     text_add_bytes(names, loom_entry_key(e), e->key_bytes);
 }
 
+static void collect_state_name(void *names, loom_entry *e)
+{
+    if (entry_type_number(e) == state_type_number) collect_name(names, e);
+}
+
 int state_scan(struct partition *p, uint8_t db, uint64_t *cursor,
                void (*each)(void *arg, const struct store_key *key), void *arg)
 {
@@ -150,7 +187,8 @@ int state_scan(struct partition *p, uint8_t db, uint64_t *cursor,
     struct store_key key;
     uint16_t bytes;
 
-    *cursor = partition_scan(p, store_db(p->store, db), *cursor, collect_name, &names);
+    *cursor = partition_scan(p, store_db(p->store, db), *cursor,
+                             db == sources.state_db ? collect_state_name : collect_name, &names);
     int rc = names.failed ? LOOM_E_NOMEM : 0;
 
     for (size_t at = 0; rc == 0 && at < names.used; at += sizeof bytes + bytes) {
@@ -173,7 +211,8 @@ struct mark mark_get(const struct source *source, const struct store_key *key)
     state_key_make(source, key, STATE_MARK, &state);
     loom_entry *e = partition_find(&state.key, STORE_PEEK);
 
-    if (e == NULL || !call_is_string(e) || value_read(key->partition, e, &view) != 0) return mark;
+    if (state_kind_of_entry(e) != STATE_MARK || value_read(key->partition, e, &view) != 0)
+        return mark;
     if (view.bytes >= MARK_HEAD_BYTES && view.bytes < MARK_HEAD_BYTES + sizeof mark.error) {
         mark.kind = (enum mark_kind)view.at[0];
         mark.checked_ms = le_get(view.at + 1, 8);
@@ -253,7 +292,7 @@ int pending_write_get(const struct store_key *state, struct pending_write *ret,
     loom_entry *e = partition_find(state, STORE_PEEK);
 
     *ret_view = (struct value_view){0};
-    if (e == NULL || !call_is_string(e)) return 0;
+    if (state_kind_of_entry(e) != STATE_PENDING) return 0;
     int rc = value_read(state->partition, e, ret_view);
 
     return rc != 0 ? rc : pending_write_parse(slice_of(ret_view->at, ret_view->bytes), ret);
@@ -268,17 +307,17 @@ int pending_write_put(const struct store_key *state, const struct pending_write 
     return rc;
 }
 
-/* An edit logs only the byte, and not the value again. */
 int pending_write_add_flag(const struct store_key *state, enum pending_flag flag)
 {
-    loom_entry *e = partition_find(state, STORE_PEEK);
-    char *at;
+    struct pending_write write;
+    struct value_view view;
+    int rc = pending_write_get(state, &write, &view);
 
-    ASSERT(e != NULL && value_bytes(e) >= PENDING_HEAD_BYTES);
-    int rc = partition_edit_range(state, e, value_bytes(e), PENDING_FLAGS_OFFSET, 1, &at);
-
-    if (rc != 0) return rc;
-    at[PENDING_FLAGS_OFFSET] |= (char)flag;
-    if (effects_are_recorded()) effects_finish_command();
-    return 0;
+    ASSERT(rc != 0);
+    if (rc == 1) {
+        write.flags |= (uint8_t)flag;
+        rc = pending_write_put(state, &write);
+    }
+    value_release(&view);
+    return rc;
 }

@@ -4,6 +4,7 @@
 #ifndef PLUGINS_INTERNAL_SOURCES_STATE_H
 #define PLUGINS_INTERNAL_SOURCES_STATE_H
 
+#include "plugins/internal/common/source_state_type.h"
 #include "plugins/internal/sources/sources.h"
 
 /* The name of a state key is "loom:{tag}", its kind, the id of the layout, ":" and the client's
@@ -14,7 +15,8 @@ enum state_kind {
     STATE_PENDING = 'w',
     STATE_OUTCOME = 'o',
     STATE_PARTITION = 'p', /* Such a key is never stored. It routes a command to a partition. */
-    STATE_LETTERS = 'l'    /* The key is STATE_LETTERS_KEY. */
+    STATE_LETTERS = 'l',   /* The key is STATE_LETTERS_KEY, which is an ordinary stream. */
+    STATE_SEAL = 's'       /* The key is SOURCE_STATE_SEAL. */
 };
 #define STATE_PREFIX "loom:"
 #define STATE_LETTERS_KEY STATE_PREFIX "dead-letter"
@@ -33,6 +35,8 @@ static inline struct loom_slice name_of_key(const struct store_key *key)
 
 /* ---- names, which need no lock --------------------------------------------------------------- */
 
+/* state_register_type() returns the errors of types_register(). [init] */
+int state_register_type(void);
 /* state_init() finds a hash tag for each slot. [init] */
 void state_init(void);
 /* state_head_write() writes the first STATE_HEAD_BYTES of a name in this slot. */
@@ -40,6 +44,7 @@ void state_head_write(char *to, uint16_t slot, enum state_kind kind, const char 
 /* state_key_make() names the state of a client's key of up to SOURCE_KEY_MAX bytes. */
 void state_key_make(const struct source *source, const struct store_key *key, enum state_kind kind,
                     struct state_key *ret);
+/* A name proves nothing about a stored key, for which state_kind_of_entry() must be used. */
 enum state_kind state_kind_of(struct loom_slice name);
 /* state_source_of() returns the source that the name of a state key identifies, or NULL. */
 struct source *state_source_of(struct loom_slice name);
@@ -62,13 +67,18 @@ bool state_key_parse(struct loom_slice name, enum state_kind kind, struct state_
 
 /* ---- any key --------------------------------------------------------------------------------- */
 
-/* state_put() stores any string without evicting the same key. It returns the errors of
- * partition_put(). state_remove() returns true if the key existed. */
+/* state_kind_of_entry() returns STATE_NONE unless e is not NULL and has SOURCE_STATE_TYPE. */
+enum state_kind state_kind_of_entry(const loom_entry *e);
+/* state_put() stores a value of that type, and state_put_row() a string, without evicting the same
+ * key. They return the errors of partition_put(). The first returns LOOM_E_STATE instead of
+ * replacing a key of an application. state_remove() returns true if the key existed. */
 int state_put(const struct store_key *key, struct loom_slice value, uint64_t expires_ms);
+int state_put_row(const struct store_key *key, struct loom_slice value, uint64_t expires_ms);
 bool state_remove(const struct store_key *key);
 /* state_scan() calls each() for some keys of a logical database, and advances *cursor, which is 0
  * at the beginning and at the end. each() may change the partition. It skips keys that are too
- * long for a source, and returns 0 or LOOM_E_NOMEM. */
+ * long for a source, and an application's keys in the state database. It returns 0 or
+ * LOOM_E_NOMEM. */
 int state_scan(struct partition *p, uint8_t db, uint64_t *cursor,
                void (*each)(void *arg, const struct store_key *key), void *arg);
 
@@ -124,7 +134,7 @@ struct loom_slice pending_write_encode(const struct pending_write *write);
  * errors of value_read(). The caller always passes *ret_view to value_release(). */
 int pending_write_get(const struct store_key *state, struct pending_write *ret,
                       struct value_view *ret_view);
-/* The next two functions return the errors of partition_put(). The second needs a pending write. */
+/* The next two functions return the errors of state_put(). The second needs a pending write. */
 int pending_write_put(const struct store_key *state, const struct pending_write *write);
 int pending_write_add_flag(const struct store_key *state, enum pending_flag flag);
 

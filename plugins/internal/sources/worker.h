@@ -18,7 +18,7 @@ enum item_result {
     ITEM_SKIPPED,  /* The plugin is not called for this item. */
     ITEM_CALLED,   /* The row is passed to the plugin, and has no result yet. */
     ITEM_FOUND,    /* `value` is the loaded row, as in struct cached_row. */
-    ITEM_DEFERRED, /* The row was found, but the batch had no space for it. */
+    ITEM_DEFERRED, /* The batch had no space or no time for the row. */
     ITEM_ABSENT,
     ITEM_STORED,
     ITEM_NOT_APPLIED,
@@ -40,6 +40,9 @@ struct work_item {
     char reply_type, *reply_buffer;
     struct loom_slice reply;
     enum item_result result;
+    /* True if the call has run out of time because of its other rows, which is no failure of the
+     * database. A load then has the result ITEM_DEFERRED. */
+    bool is_cut_off;
     bool is_ended; /* True once the worker has acted on the result. */
     struct loom_source_row row;
     char *value; /* A MEM_BUFFER allocation. */
@@ -76,6 +79,9 @@ struct worker_thread {
      * charge for the rest. */
     uint64_t other_heap_bytes, charged_bytes;
     uint64_t called_ms; /* The atomic start time of the running load() or store(), or 0. */
+    /* The number of rows that the running call has answered, and the time of the last answer. */
+    uint32_t n_answered;
+    uint64_t answered_ms;
     bool is_storing;
     uint8_t db;
     uint32_t n_unanswered; /* sources.lock protects this count. */
@@ -143,6 +149,11 @@ static inline bool item_has_failed(const struct work_item *item)
 {
     return item->result >= ITEM_REJECTED;
 }
+/* item_shows_fault() returns true for a failure that the database has caused. */
+static inline bool item_shows_fault(const struct work_item *item)
+{
+    return item->result > ITEM_REJECTED && !item->is_cut_off;
+}
 /* item_is_due() returns true for an item with a result on which the worker has not acted yet. */
 static inline bool item_is_due(const struct work_item *item)
 {
@@ -156,6 +167,13 @@ void worker_format_error(char ret[SOURCE_ERROR_BYTES], const char *format, va_li
 /* worker_note_failure() takes NULL for a call that has worked. The caller holds sources.lock. */
 void worker_note_failure(struct source_failure *failure, const char *error);
 
+/* worker_batch_max() returns the number of rows that one call can finish within the timeout. */
+static inline uint32_t worker_batch_max(const struct worker_thread *worker, bool stores)
+{
+    uint32_t n = LOAD_RELAXED(worker->source->n_rows_in_time[stores]);
+
+    return n != 0 && n < worker->capacity ? n : worker->capacity;
+}
 /* worker_call() passes the selected items to store() or load(), and returns their number. Each has
  * a result afterwards. flush() is called during the call if the plugin asks for it, and may be
  * NULL. */

@@ -92,7 +92,7 @@ static void set_ending_command(struct work_item *item)
 
     SOURCE_COUNT(source, stored_rows, item->result == ITEM_STORED);
     SOURCE_COUNT(source, unapplied_writes, item->result == ITEM_NOT_APPLIED);
-    SOURCE_COUNT(source, store_errors, item->result > ITEM_REJECTED);
+    SOURCE_COUNT(source, store_errors, item_shows_fault(item));
     if (item->result == ITEM_STORED) set_write_command(item, "stored", "");
     else if (item->result == ITEM_REJECTED) set_write_command(item, "rejected", item->error);
     else if (item->result == ITEM_NOT_APPLIED && !may_be_own_row(item))
@@ -152,7 +152,7 @@ static void call_store(struct worker_thread *worker)
     if (worker_call(worker, true, end_writes) == 0) return;
     SOURCE_COUNT(source, store_calls, 1);
     ITEMS_EACH (item, worker)
-        if (item->result > ITEM_REJECTED) error = item->error;
+        if (item_shows_fault(item)) error = item->error;
     if (error != NULL) LOG_WARN("source", "store failed: source %s: %s", source->name, error);
     pthread_mutex_lock(&sources.lock);
     worker_note_failure(&source->store_failure, error);

@@ -65,6 +65,7 @@ static void get_values(struct tier *tier, struct loom_storage_io *const *all, si
     if (tier->n_reading++ == 0) STORE_RELAXED(tier->readers_since_ms, clock_boot_ms());
     pthread_mutex_unlock(&tier->lock);
     tier->ops->get(tier->instance->self, all, n);
+    store_has_waited = true;
     pthread_mutex_lock(&tier->lock);
     STORE_RELAXED(tier->readers_since_ms, --tier->n_reading > 0 ? clock_boot_ms() : 0);
     pthread_mutex_unlock(&tier->lock);
@@ -274,7 +275,7 @@ enum tier_value tier_queue_fetch(const struct store_key *key, int64_t *budget_by
     struct tier_read *read = NULL;
 
     if (*budget_bytes <= 0 || is_recovering(tier)) return value;
-    stall_lock(&key->partition->lock);
+    store_lock(&key->partition->lock);
     loom_entry *e = locator_find(key);
 
     if (e != NULL && !entry_expired(e, now_ms)) {
@@ -286,7 +287,7 @@ enum tier_value tier_queue_fetch(const struct store_key *key, int64_t *budget_by
     if (read == NULL) return value;
     if (fetch_at_once(tier, read)) return TIER_READY;
     /* Other commands may wait only for a queued fetch, because only a reader thread wakes them. */
-    stall_lock(&key->partition->lock);
+    store_lock(&key->partition->lock);
     if ((e = locator_find(key)) != NULL) entry_locator(e)->is_fetching = true;
     pthread_mutex_unlock(&key->partition->lock);
     read_push(tier, &tier->fetches, read);
@@ -309,7 +310,7 @@ static void finish_fetch(struct tier_read *read, int rc)
 {
     struct partition *p = read->key.partition;
 
-    stall_lock(&p->lock);
+    store_lock(&p->lock);
     loom_entry *e = locator_find(&read->key);
     struct locator *locator = e != NULL ? entry_locator(e) : NULL;
 

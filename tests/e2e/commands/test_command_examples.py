@@ -17,7 +17,8 @@ PLACE = f"tests/{TABLE.name}"
 WITHOUT_EXAMPLES = {
     "lolwut": "It does not work on data.",
     **dict.fromkeys(("script|kill", "function|kill"), "It fails unless a script is running."),
-    **dict.fromkeys(("loom.abandon", "loom.discard", "loom.queued", "loom.requeue"), "It needs a source."),
+    **dict.fromkeys(("loom.abandon", "loom.adopt", "loom.discard", "loom.queued", "loom.requeue"),
+                    "It needs a source."),
     **dict.fromkeys(("loom.users|get", "loom.users|set"), "Only nodes send it."),
 }
 # These replies depend on the representation of the data or on the time.

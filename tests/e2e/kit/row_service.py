@@ -1,6 +1,7 @@
 """This module runs an HTTP service that keeps rows as docs/guides/source-http.md describes, with faults on demand."""
 import http.server
 import threading
+import time
 import urllib.parse
 
 from kit.until import until
@@ -13,6 +14,7 @@ class _Request(http.server.BaseHTTPRequestHandler):
         service, name = self.server, urllib.parse.unquote(self.path[1:])
         value = self.rfile.read(int(self.headers["Content-Length"])).decode() if self.command == "PUT" else None
         service.requests.append((self.command, name, value))
+        time.sleep(service.latency_s)
         if name in service.held:
             service.held[name].wait(60)
         status, body = service.statuses.get((self.command, name)) or service.statuses.get(self.command), b""
@@ -33,6 +35,7 @@ class RowService(http.server.ThreadingHTTPServer):
     statuses[method] and statuses[method, row] replace the normal handling. The next write of a row in `unanswered` is
     stored, but gets the status 500."""
     request_queue_size = 256
+    latency_s = 0  # Each request takes this long.
 
     def __init__(self, scene, **rows):
         super().__init__(("127.0.0.1", 0), _Request)

@@ -55,7 +55,7 @@ def write_rows(run, client, some, value, way):
     for row, reply in zip(some, replies if isinstance(replies, list) else [replies] * len(some), strict=True):
         row.events.append(f"{run.clock()} {way} of {value and value[:12]} at {client.node.name}: {str(reply)[:150]}")
         if failed(reply):
-            assert is_transient(reply) or is_several and "must change nothing else" in reply, \
+            assert is_transient(reply) or is_several and "must use no other key" in reply, \
                 f"unexpected error: {row.events[-1]}"
         elif way.startswith("GET"):
             row.read(reply, began)

@@ -1,6 +1,7 @@
 """This suite tests that the state of sources is private and durable, and that old data never replace a row."""
 import shutil
 import signal
+import struct
 import subprocess
 
 import pytest
@@ -14,6 +15,7 @@ from kit.settings import ask
 from kit.settle import settle
 from kit.source_plugin import dead_letters
 from kit.source_table import total
+from kit.transfer import rdb_payload
 from kit.until import until
 from kit.wire import Refused
 
@@ -80,6 +82,68 @@ def test_an_application_keeps_its_database(scene):
     until(lambda: ask(node, "CONFIG", "SET", "source.t.prefix", "t:") == "OK", "the source to be accepted")
     assert ask(node, "GET", "t:a") == b"row"
     assert_unreachable(node)
+
+
+def make_state(scene, service):
+    """Returns a stopped setup with a dead letter and a pending write, and the record of the letter."""
+    setup = Durable(scene, persistence__sync="never", source__drain="0")
+    node = setup.start(**service.section(write="behind"))
+    service.statuses["PUT", "waiting"] = 503
+    assert ask(node, "MSET", "t:rejected", -1, "t:waiting", 1) == "OK"
+    letter, = until(lambda: total([node], "source_t_backlog_keys") == 1 and dead_letters(node.wire()), "the letter")
+    setup.stop()
+    return setup, letter["record"]
+
+
+def test_no_key_of_a_client_becomes_state(scene):
+    """A former state database shows a client the real names and values, which it then uses in every way."""
+    service = RowService(scene)
+    setup, record = make_state(scene, service)
+    wire = setup.start(source__state_database=14).wire()
+    assert wire.ask("SELECT", 15) == "OK"
+    state = [key for key in wire.ask("KEYS", "*") if wire.ask("TYPE", key) == "source-state"]
+    assert len(state) == 2
+    value = struct.pack("<BBBQ15sI", 2, 0, 1, 1, b"", 0) + b"forged"  # This is a valid pending write.
+    dump = rdb_payload(b"\x07\x81\x96\x8a\x26\x71\xa7\x21\x78\x00" + b"".join(
+        b"\5%c%s" % (len(part), part) for part in (b"source-state", b"\1" + bytes(9), value)) + b"\0", 9)
+    for key in state:
+        for words in (("DUMP", key), ("RENAME", key, record), ("RENAMENX", key, record), ("COPY", key, record),
+                      ("MOVE", key, 1), ("RESTORE", record, 0, dump), ("LOOM.RESTORE", record, 0, dump),
+                      ("LOOM.RESTORE", key, 0, dump, "REPLACE"),
+                      ("EVAL", "return redis.call('restore', KEYS[1], 0, ARGV[1])", 1, record, dump)):
+            assert "belong to sources" in wire.ask(*words), words
+        assert wire.ask("APPEND", key, "x").startswith("WRONGTYPE")
+    setup.stop()
+
+    setup = Durable(scene, scene.directory / "plain", persistence__sync="never", storage__max_memory="8MiB")
+    node = setup.start()
+    for db in 15, 3:
+        writes = [("SET", name, value) for name in (*state, record)] + [("XADD", LETTERS, "*", "record", record)]
+        assert not any(isinstance(reply, Refused) for reply in pipeline(node, [("SELECT", db), *writes]))
+    assert ask(node, "SWAPDB", 3, 15) == "OK"
+    node = setup.restart()
+    assert pipeline(node, [("SELECT", 15), ("DBSIZE",), ("SET", "mine", 1), ("DEL", "mine")])[1:] == [4, "OK", 1]
+    assert "source" not in node.http("/health")[1] and "pending writes" not in node.log()
+    setup.stop()
+    service.statuses.clear()
+    node = setup.start(**service.section(write="behind"))
+    assert "holds keys of an application" in ask(node, "GET", "t:waiting")
+    assert total([node], "source_t_backlog_keys") == total([node], "source_dead_letters_exist") == 0
+    assert ask(node, "FLUSHALL") == "OK" and pipeline(node, [("SELECT", 3), ("DBSIZE",)])[1] == 0 and not service.rows
+
+
+def test_a_record_needs_the_permission_for_all_keys(scene):
+    """A record contains the name of a row, which a key pattern for the record does not restrict."""
+    service = RowService(scene)
+    setup, record = make_state(scene, service)
+    node = setup.start(**service.section(write="behind"))
+    for rules, is_allowed in (("~loom:*", False), ("~* db=15", False), ("~*", True)):
+        assert ask(node, "ACL", "SETUSER", "app", "reset", "on", "nopass", "+@all", *rules.split()) == "OK"
+        replies = pipeline(node, [("AUTH", "app", "any"), ("SELECT", 15), ("LOOM.QUEUED", record),
+                                  ("LOOM.ADOPT", record, "v"), ("LOOM.REQUEUE", record, 1, "v")])[2:]
+        assert [str(reply).startswith("NOPERM") for reply in replies] == [not is_allowed] * 3, replies
+    assert replies[1].startswith(RESERVED)
+    until(lambda: service.rows == {"rejected": "v"}, "the row to be written")
 
 
 def test_writes_outlast_their_section(scene):

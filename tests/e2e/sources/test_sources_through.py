@@ -17,7 +17,7 @@ from kit.source_table import total
 from kit.until import until
 from kit.wire import command
 
-ONE_ROW = "ERR source t has write = through, so a command, transaction or script that writes a row must change nothing"
+ONE_ROW = "ERR source t has write = through, so a command, transaction or script that writes a row must use no other"
 FUTURE = time.time_ns() + 3600 * 10**9
 
 
@@ -60,10 +60,18 @@ def every_form_of_write_gets_its_reply(service, nodes):
 
 
 def a_write_changes_only_its_row(service, nodes):
+    assert ask(nodes[0], "SET", "{x}read", 1) == "OK" and ask(nodes[0], "GET", "t:{x}") is None
     before = len(service.requests)
     for lines in (["MSET t:x 1 t:y 1"], ["MSET t:x 1 plain 1"], ["DEL t:x t:y"],
                   ["MULTI", "SET t:{x}1 1", "SET t:{x}2 1", "EXEC"], ["MULTI", "SET {x} 1", "SET t:{x} 1", "EXEC"],
                   ["MULTI", "SET t:x 1", "PUBLISH channel message", "EXEC"],
+                  *(["MULTI", other, "SET t:{x} 1", "EXEC"] for other in (
+                      "GET {x}", "OBJECT ENCODING {x}", "MEMORY USAGE {x}", "SORT_RO {x}", "DEL {x}")),
+                  ["WATCH {x}", "MULTI", "SET t:{x} 1", "EXEC"], ["BITOP OR t:{x} t:{x} {x}read"],
+                  *(["EVAL redis.call('set','t:{x}',1)redis.call(%s) 1 {x}" % other] for other in (
+                      "'exists','{x}'", "'copy','t:{x}','t:{x}','db',1", "'select',1)redis.call('get','t:{x}'",
+                      # In a sharded database, a script cannot use these commands at all.
+                      *(("'dbsize'", "'keys','*'") if len(nodes) < 4 else ()))),
                   ["EVAL redis.pcall('set','t:{x}1',1)redis.pcall('set','t:{x}2',1) 1 {x}"],
                   ["EVAL redis.call('set','t:{x}1',1)redis.call('lpush','{x}',1) 1 {x}"]):
         assert pipeline(nodes[0], [line.split() for line in lines])[-1].startswith(ONE_ROW), lines
@@ -98,11 +106,11 @@ def no_row_is_derived_from_a_row_in_flight(service, nodes):
         assert [watcher.ask(*words) for words in (["MULTI"], ["SET", "t:{k}2", 1], ["EXEC"])][-1] is None
     script = "return redis.call('set', KEYS[1], redis.call('get', KEYS[2]))"
     others = [send(nodes[0], "EVAL", script, 2, "t:{k}2", "t:{k}1"), send(nodes[0], "COPY", "t:{k}1", "t:{k}3")]
-    until(lambda: total(nodes[:1], "blocked_clients") >= 2, "the other writes to wait")
+    assert others[0].reply().startswith(ONE_ROW)
     assert pipeline(nodes[0], [("MULTI",), ("GET", "t:{k}1"), ("EXEC",)])[-1] == [b"old"]
     service.release()
-    assert [wire.reply() for wire in (writer, *others)] == ["OK", "OK", 1]
-    assert [service.rows[f"{{k}}{i}"] for i in (1, 2, 3)] == ["new"] * 3
+    assert writer.reply() == "OK" and others[1].reply().startswith(ONE_ROW)
+    assert [service.rows.get(f"{{k}}{i}") for i in (1, 2, 3)] == ["new", "old", None]
 
 
 def watch_notices_a_new_row_that_is_not_cached(service, nodes):

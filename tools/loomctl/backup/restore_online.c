@@ -17,6 +17,7 @@
 
 #include "plugins/common/rdb.h"
 #include "plugins/internal/common/metadata.h"
+#include "plugins/internal/common/source_state_type.h"
 #include "plugins/internal/wal/records/checkpoint_record.h"
 #include "tools/loomctl/backup/archive.h"
 #include "tools/loomctl/backup/archive_disk.h"
@@ -49,8 +50,9 @@ enum restore_pass {
     RESTORE_CHECKS, /* This pass runs only if the target has reserved a database. */
     RESTORE_COUNTS,
     RESTORE_KEYS,
-    /* Pending writes of sources come last. One may become a dead letter at once, and the restored
-     * stream must not replace that letter. */
+    /* The state of sources comes last, because it reserves its database. A pending write may become
+     * a dead letter at once, so the restored stream must have its seal before. */
+    RESTORE_SEAL,
     RESTORE_PENDING_WRITES
 };
 
@@ -58,7 +60,7 @@ struct online_restore {
     struct feed feed;
     struct progress_bar progress;
     enum restore_pass pass;
-    bool has_pending_writes, has_misplaced_state;
+    bool has_seal, has_pending_writes, has_misplaced_state;
     uint64_t done_bytes, all_bytes;
     uint64_t process_bytes; /* The target's server.process_memory_max, or 0. */
     void *items;            /* A tsearch() tree of struct named_item. */
@@ -209,8 +211,7 @@ static int send_payload(struct online_restore *r, const struct checkpoint_record
     snprintf(origin, sizeof origin, "database %u, key \"%s\"", record->db, PLAIN(80, record->key));
     part.key = (struct feed_key){
         record->db, record->key, text_bytes(payload), (int64_t)record->expires_ms, true, origin};
-    /* A pending write goes as soon as its database has it, also while its source is off. */
-    part.may_end_early = record->ends_ms != 0 || r->pass == RESTORE_PENDING_WRITES;
+    part.may_end_early = record->ends_ms != 0;
     int rc = feed_record(&r->feed, &part);
 
     payload->used = 0;
@@ -290,16 +291,9 @@ static int restore_chunk(struct online_restore *r, struct checkpoint_record reco
     return rc;
 }
 
-/* Such a key is not moved to the state database, because any client could have forged it. */
 static void warn_if_misplaced(struct online_restore *r, const struct checkpoint_record *record)
 {
-    struct loom_slice rest = record->key;
-    bool is_write = slice_take(&rest, SOURCE_STATE_PREFIX "{") && slice_cut(&rest, '}').len == 4 &&
-                    slice_begins(rest, "w");
-
-    if (record->db == r->feed.state_db || r->has_misplaced_state ||
-        (!is_write && !slice_equal_text(record->key, SOURCE_STATE_LETTERS)))
-        return;
+    if (record->db == r->feed.state_db || r->has_misplaced_state) return;
     r->has_misplaced_state = true;
     fprintf(stderr,
             "warning: database %u of the backup has pending writes or dead letters of sources. The "
@@ -307,28 +301,42 @@ static void warn_if_misplaced(struct online_restore *r, const struct checkpoint_
             record->db, record->db);
 }
 
+/* restore_state() leaves out the records with an expiry time. They only save loads, or answer the
+ * clients of the former node. */
+static int restore_state(struct online_restore *r, const struct checkpoint_record *record)
+{
+    bool is_seal = slice_equal_text(record->key, SOURCE_STATE_SEAL);
+    char origin[FEED_ORIGIN_BYTES];
+
+    if (record->expires_ms != 0) return 0;
+    if (r->pass == RESTORE_COUNTS) warn_if_misplaced(r, record);
+    r->has_seal |= is_seal;
+    r->has_pending_writes |= !is_seal;
+    if (r->pass != (is_seal ? RESTORE_SEAL : RESTORE_PENDING_WRITES)) return 0;
+    snprintf(origin, sizeof origin, "database %u, key \"%s\"", record->db, PLAIN(80, record->key));
+    return feed_source_state(
+        &r->feed, &(struct feed_key){record->db, record->key, record->value, .origin = origin});
+}
+
 static int restore_record(struct online_restore *r, const struct checkpoint_record *record)
 {
     struct named_item *object =
         record->kind >= CHECKPOINT_OBJECT ? named_item_find(r, record->db, record->key) : NULL;
 
-    bool is_pending_write = record->db == r->feed.state_db &&
-                            slice_begins(record->key, SOURCE_STATE_PREFIX) &&
-                            !slice_equal_text(record->key, SOURCE_STATE_LETTERS);
-
     if (r->pass == RESTORE_CHECKS) return feed_check_database(&r->feed, record->db);
+    if (record->kind == CHECKPOINT_PACKED &&
+        slice_equal_text(record->missing_type, SOURCE_STATE_TYPE))
+        return restore_state(r, record);
     if (r->pass == RESTORE_COUNTS) {
-        r->has_pending_writes |= is_pending_write;
-        warn_if_misplaced(r, record);
         if (record->kind != CHECKPOINT_OBJECT_CHUNK) return 0;
         if (object == NULL) object = named_item_add(r, record->db, record->key);
         if (object == NULL) return restore_no_memory(r->feed.error);
         object->n_chunks++;
         return 0;
     }
-    if (is_pending_write != (r->pass == RESTORE_PENDING_WRITES)) return 0;
+    if (r->pass != RESTORE_KEYS) return 0;
     if (object != NULL) return restore_chunk(r, *record, object);
-    if (record->kind == ENTRY_TYPE_STRING && !is_pending_write && r->process_bytes != 0 &&
+    if (record->kind == ENTRY_TYPE_STRING && r->process_bytes != 0 &&
         record->value.len > PART_BYTES + r->process_bytes / WHOLE_STRING_PARTS)
         return restore_large_string(r, record);
     if (record->kind >= CHECKPOINT_PACKED) payload_add_type(&r->payload, record);
@@ -437,9 +445,10 @@ static int restore_snapshot(struct online_restore *r, struct disk *disk, const c
     r->all_bytes = found->totals.raw_bytes;
     progress_bar_begin(&r->progress, "restoring");
     for (r->pass = r->feed.is_reserved ? RESTORE_CHECKS : RESTORE_COUNTS;
-         rc == 0 && r->pass <= (r->has_pending_writes ? RESTORE_PENDING_WRITES : RESTORE_KEYS);
-         r->pass++) {
-        if (r->pass == RESTORE_PENDING_WRITES) rc = feed_flush(&r->feed);
+         rc == 0 && r->pass <= RESTORE_PENDING_WRITES; r->pass++) {
+        if (r->pass == RESTORE_SEAL && !r->has_seal) continue;
+        if (r->pass == RESTORE_PENDING_WRITES && !r->has_pending_writes) continue;
+        if (r->pass > RESTORE_KEYS) rc = feed_flush(&r->feed);
         for (uint32_t i = 0; rc == 0 && i < cut->n_groups; i++)
             if (cut->membership_id == 0 || cut->groups[i].group != cut->membership_id)
                 rc = snapshot_load(disk, file, found, cut->groups[i].group, restore_block, r,

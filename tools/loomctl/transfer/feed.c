@@ -363,6 +363,21 @@ int feed_record(struct feed *feed, const struct feed_record *record)
     return rc == 0 && (record->continues || record->has_more) ? send_batch(feed) : rc;
 }
 
+/* A pending write goes as soon as its database has it, so the target is not expected to keep it. */
+int feed_source_state(struct feed *feed, const struct feed_key *key)
+{
+    const struct loom_slice words[] = {slice_of_text("LOOM.ADOPT"), key->name, key->payload};
+    struct feed_write write = {.db = key->db,
+                               .at = feed->wire.used,
+                               .memory_bytes =
+                                   KEY_OVERHEAD_BYTES + key->name.len + key->payload.len,
+                               .restores = true};
+
+    if (feed->is_dry_run) return add_exists(feed, &write, key);
+    resp_append(&feed->wire, 3, words);
+    return add_write(feed, &write, key->origin);
+}
+
 int feed_libraries(struct feed *feed, struct loom_slice payload, const char *origin)
 {
     const struct loom_slice words[] = {slice_of_text("FUNCTION"), slice_of_text("RESTORE"), payload,

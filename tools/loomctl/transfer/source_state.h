@@ -5,8 +5,7 @@
 
 #include "tools/loomctl/cli/args.h"
 
-#define SOURCE_STATE_PREFIX "loom:" /* All keys of the sources begin with this text. */
-#define SOURCE_STATE_LETTERS SOURCE_STATE_PREFIX "dead-letter"
+#define SOURCE_STATE_LETTERS "loom:dead-letter"
 #define SOURCE_STATE_NONE UINT64_MAX
 
 /* source_state_database() sets *ret to SOURCE_STATE_NONE for a server that has no such setting. */

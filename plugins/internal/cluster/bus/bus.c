@@ -352,6 +352,11 @@ int bus_open(const struct bus_settings *settings, struct bus **ret, struct error
     return rc;
 }
 
+static uint64_t bus_read_clock_ms(struct executor *x)
+{
+    return clock_steady_ms(server_clock(x->owner), uv_hrtime() / 1000000);
+}
+
 int bus_attach(struct bus *bus, struct cluster *cluster, struct error *error)
 {
     struct server *server = bus->settings.server;
@@ -366,6 +371,7 @@ int bus_attach(struct bus *bus, struct cluster *cluster, struct error *error)
     bus->executor.owner = server;
     bus->executor.hooks.refused = login_script_refused;
     bus->executor.hooks.clock_skew_s = timekeeping_skew_s;
+    bus->executor.hooks.read_clock_ms = bus_read_clock_ms;
     bus->queue = submit_queue_open(server->wal_node, &bus->executor, &hooks, error);
     if (bus->queue != NULL) return 0;
     executor_close(&bus->executor);

@@ -242,7 +242,7 @@ void cache_queue_run(struct submit_queue *queue, uint64_t now_ms)
     struct cache_message *message;
     uint32_t n = 0;
 
-    queue->now_ms = now_ms;
+    queue->now_ms = executor_read_clock(queue->executor, now_ms);
     cache_clear_groups(q->cache, now_ms);
     STORE_RELAXED(q->n_steps, q->n_steps + 1);
     /* The other messages stay in the inbox, where they can be refused if this one is slow. */

@@ -21,6 +21,7 @@ const char *cache_await_partition(struct partition *p)
 
         if (error != NULL || (error = unit_busy_error(p)) != NULL) return error;
         rc = pthread_mutex_timedlock(&p->lock, &until);
+        store_has_waited = true;
         /* The holder may itself wait for the partition of the slow unit. */
         if (rc != 0) error = unit_busy_error(NULL);
     }

@@ -8,6 +8,7 @@
 #include "core/store/lock_rule.h"
 #include "core/store/object.h"
 #include "core/store/types.h"
+#include "plugins/internal/common/mark_scan.h"
 #include "plugins/internal/common/metadata.h"
 
 #define XXH_INLINE_ALL

@@ -6,6 +6,7 @@
 #include "core/server/conn_requests.h"
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/common/command_helpers.h"
+#include "plugins/internal/common/may_defer.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
 #define POLL_MAX_MS 100u

@@ -3,6 +3,7 @@
 
 #include "plugins/internal/cluster/forwarding/divide.h"
 #include "plugins/internal/cluster/forwarding/forwarding_layer.h"
+#include "plugins/internal/common/command_helpers.h"
 
 /* ---- the slots of a queued command ----------------------------------------------------------- */
 
@@ -150,7 +151,7 @@ static void note_span(struct wal_node *w, const struct call *exec, const struct 
 
     if (!span->has_slots || (!span->has_keys && !span->is_atomic) || t->is_counted) return;
     t->is_counted = true;
-    store_note_cross_slot(w->store, span->db, exec->command->name, exec->now_ms);
+    call_note_cross_slot(exec, w->store, span->db);
     if (!span->is_atomic)
         __atomic_fetch_add(&store_cross_slot(w->store, span->db)->n_divisible, 1, __ATOMIC_RELAXED);
 }

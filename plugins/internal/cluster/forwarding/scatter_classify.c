@@ -4,6 +4,7 @@
 #include "core/command/command_api.h"
 #include "plugins/internal/cluster/forwarding/pop_in_order.h"
 #include "plugins/internal/cluster/forwarding/scatter.h"
+#include "plugins/internal/common/command_helpers.h"
 
 /* ---- commands that can be split -------------------------------------------------------------- */
 
@@ -130,7 +131,7 @@ enum scatter_where scatter_classify(const struct submit_queue *queue, const stru
 
     /* SWAPDB uses all slots and cannot be divided, so a split would break it. */
     if (call->command->shape == SHAPE_TWO_DBS)
-        store_note_cross_slot(w->store, call->session->db, call->command->name, call->now_ms);
+        call_note_cross_slot(call, w->store, call->session->db);
     /* A cluster-aware client adds up the replies of all nodes, so a read must not ignore that. */
     bool may_use_one_group =
         !has_keys && (!strict || (call->command->flags & (COMMAND_SCRIPT | COMMAND_WRITE)));
@@ -146,8 +147,7 @@ enum scatter_where scatter_classify(const struct submit_queue *queue, const stru
     *ret_group = queue_group_of_slot(queue, spread.first_slot);
     if (!spread.slots) return SCATTER_ONE;
     split = scatter_split_of(call->command);
-    if (split == NULL)
-        store_note_cross_slot(w->store, call->session->db, call->command->name, call->now_ms);
+    if (split == NULL) call_note_cross_slot(call, w->store, call->session->db);
     if (split == NULL && pop_is_divisible(call->command))
         __atomic_fetch_add(&store_cross_slot(w->store, call->session->db)->n_divisible, 1,
                            __ATOMIC_RELAXED);

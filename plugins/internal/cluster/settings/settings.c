@@ -9,6 +9,7 @@
 #include "core/server/login.h"
 #include "plugins/internal/cluster/options.h"
 #include "plugins/internal/cluster/settings/settings_private.h"
+#include "plugins/internal/common/may_defer.h"
 #include "plugins/internal/common/reply_texts.h"
 
 #define COMMIT_POLL_MS 10u

@@ -11,6 +11,7 @@
 #include "core/base/mem_limit.h"
 #include "core/store/extension.h"
 #include "core/store/object.h"
+#include "plugins/internal/common/mark_scan.h"
 #include "plugins/internal/common/mem_limit_part.h"
 #include "plugins/internal/wal/records/checkpoint_record.h"
 

@@ -3,6 +3,7 @@
 #include "plugins/internal/wal/state/request_execute.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "core/base/clock.h"
 #include "core/base/mem_limit.h"
@@ -192,9 +193,10 @@ static __attribute__((noinline)) void execute_attempt(struct request *request, s
 /* Call execute_timer_start() before a command runs, and pass its result to execute_timer_ns()
  * afterward, which returns the duration. Only a sample of the fast commands is timed. The others
  * are assigned the duration of the last sample. */
-static inline uint64_t execute_timer_start(struct executor *x, const struct command *command)
+static inline uint64_t execute_timer_start(struct executor *x, const struct request *request)
 {
-    bool timed = !(command->flags & COMMAND_FAST) ||
+    bool timed = !(request->command->flags & COMMAND_FAST) ||
+                 request->argc > EXECUTE_FAST_ARGC_MAX ||
                  LOAD_RELAXED(x->slow_ns) < EXECUTE_TIME_ALL_NS || x->apply_ns == 0 ||
                  ++x->n_untimed % TIMED_EVERY == 0;
 
@@ -207,6 +209,7 @@ static inline uint64_t execute_timer_ns(struct executor *x, const struct command
     if (start_ns == 0) return x->apply_ns;
     uint64_t ns = clock_monotonic_ns() - start_ns;
 
+    executor_follow_clock(x, start_ns + ns);
     if ((command->flags & COMMAND_FAST) && ns < SHORT_NS) x->apply_ns = ns;
     return ns;
 }
@@ -231,7 +234,7 @@ static __attribute__((noinline, cold)) int mismatched_db(const struct store *sto
 static void execute_command(struct wal_node *w, struct request *request, struct call *call)
 {
     struct store_key *key = request->hashed ? &request->key : NULL;
-    uint64_t start_ns = execute_timer_start(call->executor, request->command);
+    uint64_t start_ns = execute_timer_start(call->executor, request);
 
     int db = store_mismatched(w->store) != 0 ? mismatched_db(w->store, request) : -1;
     bool was_refusable = mem_set_refusable(true);
@@ -296,7 +299,8 @@ void request_execute(struct submit_queue *queue, struct request *request, struct
 {
     struct wal_node *w = queue->wal_node;
     const struct store_writer outer = store_writer;
-    struct call call = call_of_request(queue, request, now_ms);
+    /* An earlier request of the same batch may have taken long. */
+    struct call call = call_of_request(queue, request, MAX(now_ms, queue->executor->now_ms));
 
     request->has_written = request->logged;
     if (request->chunk_bytes != 0)
@@ -316,7 +320,7 @@ bool request_read_if(struct submit_queue *queue, struct request *request, uint64
     if (store_mismatched(store) != 0 && mismatched_db(store, request) >= 0) return false;
     const struct store_writer outer = store_writer;
     struct call call = call_of_request(queue, request, now_ms);
-    uint64_t start_ns = execute_timer_start(call.executor, request->command);
+    uint64_t start_ns = execute_timer_start(call.executor, request);
     bool was_refusable = mem_set_refusable(true);
 
     STORE_RELAXED(queue->reads.running.name, request->command->name);

@@ -68,6 +68,7 @@ bool group_open_batch(struct submit_queue *queue, struct group *group)
     ASSERT(group->worker.is_active && group->open == NULL);
     if (batch == NULL) return false;
     if (batch == group->spares) group->spares = batch->next, group->n_spares--;
+    queue->now_ms = executor_read_clock(queue->executor, queue->now_ms);
     *batch = (struct write_batch){.effects = batch->effects,
                                   .epochs = epochs_load(&w->epochs),
                                   .requests.last = &batch->requests.first,

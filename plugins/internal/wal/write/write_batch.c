@@ -229,8 +229,10 @@ struct request *write_batch_execute(struct submit_queue *queue, struct group *gr
             batch->awaits_memory = true;
             break;
         }
-        if (n % PREFETCH_REQUESTS == 0 && store_has_tier(fx->store))
+        if (n % PREFETCH_REQUESTS == 0 && store_has_tier(fx->store)) {
             prefetch_requests(fx->store, requests, PREFETCH_REQUESTS, batch->start_ms);
+            store_has_waited = true;
+        }
         if (n % PREFETCH_REQUESTS == 0 && requests->next != NULL) prefetch_keys(requests);
         struct request *request = request_pop(&requests);
 

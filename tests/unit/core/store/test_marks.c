@@ -1,5 +1,6 @@
 /* This file tests the mark slots, with owners that only count their calls. */
 #include "core/store/extension.h"
+#include "plugins/internal/common/mark_scan.h"
 #include "tests/unit/core/store/logged_kit.h"
 
 static uint64_t n_seen[MARK_SLOTS], seen_bytes[MARK_SLOTS], n_cleared, n_closed;

@@ -18,6 +18,7 @@ static struct state_key pending;
 static void open_source(void)
 {
     fixture_open(&f, NULL);
+    cr_assert_eq(state_register_type(), 0);
     state_init();
     layout.pattern = pattern_parse("user:{id}:name");
     sources.all[sources.n++] = &source;
