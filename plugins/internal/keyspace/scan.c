@@ -50,7 +50,7 @@
 #define SCAN_STEPS_MAX 65536u
 #define SCAN_OUTPUT_BYTES (1u << 20)
 
-#define POLL_STEPS 64u /* A search polls for a timeout after this many buckets. */
+#define BUCKET_WORK_BYTES 4096u
 #define RANDOM_DRAWS 8u
 
 /* SWAPDB holds all partition locks, so the result is stable while the caller holds any one of
@@ -265,12 +265,9 @@ static void list_keys(struct call *call)
         call_failed(call, LOOM_E_NOMEM);
         return;
     }
-    size_t reply_start = call->reply->bytes, header_at = reply_later(call->reply);
-    uint32_t n_steps = 0;
-    struct unit unit;
+    size_t header_at = reply_later(call->reply);
 
-    unit_begin(&unit, call, UNIT_COMMAND, false);
-    for (uint32_t i = call_first(call); i < call_end(call) && !unit_current->stop; i++) {
+    for (uint32_t i = call_first(call); i < call_end(call) && !unit_charge(0); i++) {
         struct partition *p = store_partition(call->store, i);
         uint64_t cursor = 0;
 
@@ -279,11 +276,9 @@ static void list_keys(struct call *call)
         if (call->reply->failed) break;
         scan.db = physical_db(call);
         do cursor = partition_scan(p, scan.db, cursor, scan_each, &scan);
-        while (cursor != 0 && !call->reply->failed &&
-               (++n_steps % POLL_STEPS != 0 || !unit_poll()));
+        while (cursor != 0 && !call->reply->failed && !unit_charge(BUCKET_WORK_BYTES));
     }
     reply_array_at(call->reply, header_at, scan.n_found);
-    unit_end(&unit, reply_start);
     glob_free(scan.glob);
 }
 
@@ -338,34 +333,28 @@ static loom_entry *search_key(const struct call *call)
 {
     uint32_t n = call_end(call) - call_first(call), from = (uint32_t)draw_below(call, n);
     struct search search = {.db = physical_db(call)};
-    uint32_t n_steps = 0;
 
-    for (uint32_t i = 0; i < n && search.found == NULL && !unit_current->stop; i++) {
+    for (uint32_t i = 0; i < n && search.found == NULL && !unit_charge(0); i++) {
         struct partition *p = store_partition(call->store, call_first(call) + (from + i) % n);
         uint64_t cursor = 0;
 
         if (items_in(call, p) == 0) continue;
         do cursor = partition_scan(p, search.db, cursor, search_each, &search);
-        while (cursor != 0 && search.found == NULL &&
-               (++n_steps % POLL_STEPS != 0 || !unit_poll()));
+        while (cursor != 0 && search.found == NULL && !unit_charge(BUCKET_WORK_BYTES));
     }
     return search.found;
 }
 
 static void reply_random_key(struct call *call)
 {
-    size_t reply_start = call->reply->bytes;
     loom_entry *e = NULL;
     struct partition *p;
-    struct unit unit;
 
-    unit_begin(&unit, call, UNIT_COMMAND, false);
     for (uint32_t i = 0; i < RANDOM_DRAWS && e == NULL && (p = draw_partition(call)) != NULL; i++)
         e = partition_random(p, physical_db(call));
     if (e == NULL) e = search_key(call);
     if (e != NULL) reply_bulk(call->reply, loom_entry_key(e), e->key_bytes);
     else reply_null(call->reply);
-    unit_end(&unit, reply_start);
 }
 
 static void run_randomkey(struct call *call) { call_lock_all(call, reply_random_key); }

@@ -437,13 +437,9 @@ static void sort_reply(struct sort *s)
 static void run_sort(struct call *call)
 {
     struct sort s = {.count = -1, .weights = OBJECT_BUFFER, .payload = OBJECT_BUFFER};
-    const size_t reply_start = call->reply->bytes;
-    struct unit unit;
 
     if (!sort_parse(call, &s)) return;
-    unit_begin(&unit, call, UNIT_COMMAND, false);
     if (input_open(&s.input, call) && sort_arrange(&s)) sort_reply(&s);
-    unit_end(&unit, reply_start);
     input_close(&s.input);
     mem_free(MEM_BUFFER, s.items);
     mem_free(MEM_BUFFER, s.weights.at);

@@ -178,7 +178,8 @@ static bool seems_missing(const struct source_key *declared)
 
     if (!(declared->uses & KEY_LOADS)) return false;
     store_key_make(sources.server->store, declared->name, declared->db, &key);
-    partition_lock(key.partition, clock_steady_ms(server_clock(sources.server), clock_boot_ms()));
+    partition_lock(key.partition,
+                   clock_steady_ms(server_clock(sources.server), clock_monotonic_ns() / 1000000));
     bool is_missing = cached_age(source, &key, partition_find(&key, STORE_PEEK)) >= CACHED_STALE;
 
     partition_unlock(key.partition);

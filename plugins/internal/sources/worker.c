@@ -178,7 +178,8 @@ static bool item_run_here(struct work_item *item, uint8_t db)
     if (server->cluster != NULL || (call.command->flags & COMMAND_WRITE)) return false;
     store_key_make(call.store, item->key, db, &key);
     store_writer.keeps_expired = true;
-    partition_lock(key.partition, clock_steady_ms(server_clock(server), clock_boot_ms()));
+    partition_lock(key.partition,
+                   clock_steady_ms(server_clock(server), clock_monotonic_ns() / 1000000));
     bool is_committed = key.partition->log == NULL || hazard_of(&key) == 0;
 
     reply_begin(&reply, 2, 0);

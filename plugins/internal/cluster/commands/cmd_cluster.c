@@ -11,7 +11,7 @@
 #include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/common/script_scope.h"
 
-#define POLL_STEPS 256u /* A scan polls for a timeout after this many buckets. */
+#define BUCKET_WORK_BYTES 4096u
 
 static void reply_lines(struct call *call, void (*form)(const struct topology *t, struct text *out))
 {
@@ -187,32 +187,27 @@ static void search_each(void *arg, loom_entry *e)
     search->n++;
 }
 
-/* search_slot() keeps its lock, so that it sees no half of a RENAME. It needs an open unit. */
+/* search_slot() keeps its lock, so that it sees no half of a RENAME. */
 static void search_slot(const struct call *call, struct search *search)
 {
     struct partition *p = partition_of_keys(call, search->slot);
     uint64_t cursor = 0;
-    uint32_t n_steps = 0;
 
     if (!slot_is_in_reach(call, search->slot)) return;
     call_lock(call, p);
     search->db = store_db(call->store, 0);
     do cursor = partition_scan(p, search->db, cursor, search_each, search);
-    while (cursor != 0 && search->n < search->max && (++n_steps % POLL_STEPS != 0 || !unit_poll()));
+    while (cursor != 0 && search->n < search->max && !unit_charge(BUCKET_WORK_BYTES));
     call_unlock(call, p);
 }
 
 static void run_count_keys(struct call *call)
 {
     struct search search = {.max = UINT64_MAX};
-    size_t reply_start = call->reply->bytes;
-    struct unit unit;
 
     if (!require_cluster(call) || !parse_slot(call, &search.slot)) return;
-    unit_begin(&unit, call, UNIT_COMMAND, false);
     search_slot(call, &search);
     reply_int(call->reply, (int64_t)search.n);
-    unit_end(&unit, reply_start);
 }
 
 static void run_get_keys(struct call *call)
@@ -226,13 +221,10 @@ static void run_get_keys(struct call *call)
         return;
     }
     search.max = (uint64_t)max;
-    size_t reply_start = call->reply->bytes, header = reply_later(call->reply);
-    struct unit unit;
+    size_t header = reply_later(call->reply);
 
-    unit_begin(&unit, call, UNIT_COMMAND, false);
     if (max > 0) search_slot(call, &search);
     reply_array_at(call->reply, header, search.n);
-    unit_end(&unit, reply_start);
 }
 
 /* ---- unsupported subcommands ----------------------------------------------------------------- */
