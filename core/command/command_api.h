@@ -196,8 +196,15 @@ static inline void command_api_enter(struct command_api_call *api)
 {
     const struct command *def = api->call->command;
 
-    if (def->set != EPOCH_OWN_SET) command_api_plugin_run(api);
-    else command_api_call_run(api, EPOCH_OWN_SET, command_api_run_def, NULL);
+    if (def->set != EPOCH_OWN_SET) {
+        command_api_plugin_run(api);
+    } else if (api->public.argc <= 3 && (def->flags & COMMAND_FAST) &&
+               (def->flags & COMMAND_READ)) {
+        api->public.work_left_bytes = INT64_MAX; /* One lookup is not worth a setjmp(). */
+        def->api_def->run(&api->public);
+    } else {
+        command_api_call_run(api, EPOCH_OWN_SET, command_api_run_def, NULL);
+    }
 }
 
 #endif
