@@ -212,7 +212,7 @@ static inline bool config_needs_agreement(const struct config *config, const str
 static inline bool config_is_protected(const struct plugin *plugin, const struct loom_option *o)
 {
     if (plugin != NULL && plugin->kind == PLUGIN_EVICTION) return false;
-    return (o->type == LOOM_OPT_STR || (o->flags & LOOM_OPTION_SECRET)) &&
+    return (o->type == LOOM_OPT_STR || (o->flags & (LOOM_OPTION_SECRET | LOOM_OPTION_PROTECTED))) &&
            !(o->flags & LOOM_OPTION_UNPROTECTED);
 }
 /* config_why_unused() returns the result of the why_unused() hook of the key's table, or NULL. */

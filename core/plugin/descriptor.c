@@ -109,7 +109,8 @@ static int check_eviction(const void *table, struct error *error)
     return 0;
 }
 
-#define OPTIONS_ANY (LOOM_OPTION_REQUIRED | LOOM_OPTION_SECRET | LOOM_OPTION_UNPROTECTED)
+#define OPTIONS_ANY                                                                                \
+    (LOOM_OPTION_REQUIRED | LOOM_OPTION_SECRET | LOOM_OPTION_UNPROTECTED | LOOM_OPTION_PROTECTED)
 
 static const struct kind {
     const char *name, *noun, *id;

@@ -465,18 +465,18 @@ static const struct loom_command definitions[] = {
      .syntax = "key data flags ttl [ADD | REPLACE | APPEND | PREPEND] [CAS cas] [STALE] "
                "[CREATE ttl] [MAXLEN bytes] [NEWCAS cas]",
      .summary = "Stores or extends a memcached item if a condition holds.",
-     .acl.redis_commands = "set setnx append",
+     .acl.redis_commands = "set setex psetex setnx append",
      .no_undo_argc = LOOM_ANY_ARGC},
     {.name = "mc.arith", .run = run_mc_arith, .arity = -3, WRITES(LOOM_KEY_UPDATE, 0),
      .syntax = "key delta [DECR] [CAS cas] [TTL ttl] [CREATE ttl] [INITIAL number] [SHOWTTL] "
                "[NEWCAS cas]",
      .summary = "Increments or decrements the unsigned number in a memcached item.",
-     .acl.redis_commands = "incr incrby decr decrby",
+     .acl.redis_commands = "incr incrby decr decrby expire pexpire",
      .no_undo_argc = LOOM_ANY_ARGC},
     {.name = "mc.touch", .run = run_mc_touch, .arity = -2, WRITES(LOOM_KEY_UPDATE, 0),
      .syntax = "key [TTL ttl] [NOVALUE] [LEASE] [CREATE ttl] [RECACHE ttl] [SHOWTTL] [NEWCAS cas]",
      .summary = "Returns a memcached item, and changes its TTL or takes its lease.",
-     .acl.redis_commands = "get getex expire pexpire persist"},
+     .acl.redis_commands = "get getex expire pexpire persist set setnx"},
     {.name = "mc.delete", .run = run_mc_delete, .arity = 2,
      .flags = LOOM_CMD_FAST | LOOM_CMD_NO_VALUE_READ, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
      LOOM_PERMS(LOOM_PERM_WRITE), .syntax = "key", .summary = "Deletes a key of any type.",
@@ -485,7 +485,7 @@ static const struct loom_command definitions[] = {
     {.name = "mc.invalidate", .run = run_mc_invalidate, .arity = -2, WRITES(LOOM_KEY_UPDATE, 0),
      .syntax = "key [CAS cas] [STALE] [EMPTY] [TTL ttl] [NEWCAS cas]",
      .summary = "Deletes a memcached item, marks it as stale, or empties it.",
-     .acl.redis_commands = "del unlink"},
+     .acl.redis_commands = "del unlink set expire pexpire"},
     {0},
 };
 /* clang-format on */

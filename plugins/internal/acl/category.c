@@ -128,6 +128,16 @@ uint64_t category_bits(const struct command *def)
     return bits;
 }
 
+/* Redis has these commands or some of their subcommands for operators, and LoomCache lacks them. */
+static uint64_t bits_of_absent_command(struct loom_slice name)
+{
+    static const char *const absent[] = {"failover", "module", "psync", "replconf", "sync"};
+
+    for (size_t i = 0; i < sizeof absent / sizeof *absent; i++)
+        if (slice_is(name, absent[i])) return BIT(ADMIN) | BIT(DANGEROUS);
+    return 0;
+}
+
 static uint64_t bits_of_equivalents(const struct command *def)
 {
     const char *listed = def->acl.redis_commands;
@@ -135,11 +145,12 @@ static uint64_t bits_of_equivalents(const struct command *def)
 
     for (struct loom_slice rest = slice_of_text(listed != NULL ? listed : ""); rest.len > 0;) {
         struct loom_slice child = slice_cut(&rest, ' ');
-        const struct command *other = command_find(slice_cut(&child, '|'));
+        const struct loom_slice name = slice_cut(&child, '|');
+        const struct command *other = command_find(name);
 
         if (other != NULL && other->children != NULL && child.len > 0)
             other = command_child(other, child);
-        if (other != NULL) bits |= category_bits(other);
+        bits |= other != NULL ? category_bits(other) : bits_of_absent_command(name);
     }
     return bits;
 }

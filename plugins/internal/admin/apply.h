@@ -3,8 +3,11 @@
  * A change can take longer than a survey waits, and must not block an I/O thread. Each member
  * therefore queues a job for its control thread, and keeps the result for later surveys.
  *
+ * A client that can change discovery can choose the members. No member can therefore vouch for a
+ * client, and the client of another node counts as remote (protection.h).
+ *
  *   question   APPLY_FORMAT | u8 enum apply_action | u64 id | u8 is_socket_only |
- *              u8 enum client_route | sender, address, user and name, each with a NUL | value
+ *              sender, address, user and name, each with a NUL | value
  *   answer     APPLY_FORMAT | u8 enum apply_result | messages, each with a NUL */
 #ifndef PLUGINS_INTERNAL_ADMIN_APPLY_H
 #define PLUGINS_INTERNAL_ADMIN_APPLY_H
@@ -38,11 +41,13 @@ struct apply_question {
     enum apply_action action;
     uint64_t id;
     bool is_socket_only; /* The sender's server.admin_socket_only. */
-    enum client_route route;
     /* The node that has received the command, and the client that has sent it. */
     struct loom_slice sender, address, user;
     struct loom_slice name, value; /* With APPLY_LIMITS, an empty name stands for the file. */
 };
+
+/* This is the route of the client whose question the thread is asking, and otherwise ROUTE_REMOTE. */
+extern _Thread_local enum client_route apply_asking_route;
 
 struct apply_outcome {
     enum apply_result result;
@@ -56,6 +61,7 @@ struct apply_jobs {
     uint64_t n_queued, n_done; /* Job number n is in all[n % APPLY_JOBS_MAX]. */
     struct apply_job {
         uint64_t id;
+        enum client_route route;
         bool is_reload;
         struct text question;
         struct apply_outcome outcome;

@@ -79,7 +79,7 @@ static void run_set_job(struct server *server, const char *cause, const struct a
     if (plugins_settle(server, &error) != 0) outcome_add(ret, APPLY_REFUSED, error.text);
 }
 
-static void run_job(struct server *server, const struct apply_question *q,
+static void run_job(struct server *server, const struct apply_question *q, enum client_route route,
                     struct apply_outcome *ret)
 {
     struct audit_event client = {AUDIT_CONFIG, AUDIT_ACCEPTED, .user = q->user,
@@ -98,10 +98,10 @@ static void run_job(struct server *server, const struct apply_question *q,
     } else if (q->action == APPLY_RELOAD) {
         reload_run(server, cause, &client, &(struct reload_listener){on_reload_message, ret});
     } else {
-        run_set_job(server, cause, &client,
-                    &(struct config_pair){q->name, q->value,
-                                          protection_is_lifted(server->config, q->route)},
-                    ret);
+        run_set_job(
+            server, cause, &client,
+            &(struct config_pair){q->name, q->value, protection_is_lifted(server->config, route)},
+            ret);
     }
     if (control_swaps(server) != n_earlier_swaps) ret->discovery_swap = control_swaps(server);
 }
@@ -120,7 +120,7 @@ static void on_jobs_wake(uv_async_t *wake)
 
     pthread_mutex_unlock(&jobs_lock);
     if (!has_job || !apply_question_parse(text_bytes(&job->question), &question)) return;
-    run_job(server, &question, &outcome);
+    run_job(server, &question, job->route, &outcome);
     pthread_mutex_lock(&jobs_lock);
     job->outcome = outcome;
     jobs->n_done++;
@@ -165,7 +165,8 @@ static const char *queue_job(struct apply_jobs *jobs, const struct apply_questio
     text_add_bytes(&copy, question.data, question.len);
     if (copy.failed) return "out of memory";
     job_free(job);
-    *job = (struct apply_job){q->id, q->action == APPLY_RELOAD, copy, {.result = APPLY_RUNNING}};
+    *job = (struct apply_job){
+        q->id, apply_asking_route, q->action == APPLY_RELOAD, copy, {.result = APPLY_RUNNING}};
     jobs->n_queued++;
     uv_async_send(&jobs->wake);
     return NULL;

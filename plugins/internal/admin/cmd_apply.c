@@ -20,6 +20,8 @@ static const char *const apply_results[APPLY_RESULTS] = {
     "applied", "waiting",  "needs a restart", "refused",          "running",
     "unknown", "harmless", "evicts here",     "evicts everywhere"};
 
+_Thread_local enum client_route apply_asking_route;
+
 /* ---- questions and replies ------------------------------------------------------------------- */
 
 bool apply_question_parse(struct loom_slice bytes, struct apply_question *ret)
@@ -31,8 +33,7 @@ bool apply_question_parse(struct loom_slice bytes, struct apply_question *ret)
     ret->action = unpack_u8(&u);
     ret->id = unpack_u64(&u);
     ret->is_socket_only = unpack_u8(&u);
-    ret->route = unpack_u8(&u);
-    if (u.bad || ret->action >= APPLY_ACTIONS || ret->route > ROUTE_ADMIN_SOCKET) return false;
+    if (u.bad || ret->action >= APPLY_ACTIONS) return false;
     ret->value = unpack_rest(&u);
     for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
         if (ret->value.len == 0 || memchr(ret->value.data, '\0', ret->value.len) == NULL)
@@ -98,10 +99,9 @@ static void ask_members(struct call *call, enum apply_action action, uint64_t id
     struct config *config = server_of(call)->config;
     struct conn *conn = conn_of(call->session);
     struct text question = {0};
-    char head[11], from[64];
+    char head[10], from[64];
 
     le_put(le_put(le_put(head, action, 1), id, 8), admin_socket_is_exclusive(config), 1);
-    head[10] = (char)protection_route_of(call);
     conn_peer(conn, from, sizeof from);
     text_add(&question, APPLY_FORMAT);
     text_add_bytes(&question, head, sizeof head);
@@ -111,8 +111,10 @@ static void ask_members(struct call *call, enum apply_action action, uint64_t id
     text_add_bytes(&question, "", 1);
     if (pair != NULL && pair->value.len > 0)
         text_add_bytes(&question, pair->value.data, pair->value.len);
+    apply_asking_route = protection_route_of(call);
     if (question.failed) call_failed(call, LOOM_E_NOMEM);
     else survey_run(call, &admin_module, text_bytes(&question), is_local, reply_members);
+    apply_asking_route = ROUTE_REMOTE;
     text_free(&question);
 }
 

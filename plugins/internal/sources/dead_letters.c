@@ -201,29 +201,30 @@ static void run_abandon(struct call *call)
 
 /* COMMAND_ADMIN would write the values to the audit log. */
 #define OPERATOR (COMMAND_WRITE | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT)
-#define OPERATOR_ACL .acl.categories = LOOM_CATEGORY_ADMIN, .acl.redis_commands = ""
+#define OPERATOR_ACL(equivalents)                                                                  \
+    .acl.categories = LOOM_CATEGORY_ADMIN, .acl.redis_commands = equivalents
 /* A record names a key of any database, so the user needs all keys and all databases. */
 #define RECORD_KEY CMD_KEYS(1, 1, 1), .shape = SHAPE_ALL_DBS
 
 const struct command sources_commands[] = {
     CMD_DEF("loom.requeue", run_requeue, -3, OPERATOR, "server", "1.0.0", "record version [value]",
             "Makes a dead letter of a source a pending write again, for loomctl source retry.",
-            RECORD_KEY, LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL,
+            RECORD_KEY, LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL("set del"),
             .properties = LOOM_CMD_NO_VALUE_READ | LOOM_CMD_NO_LOAD),
     CMD_DEF("loom.queued", run_queued, 2, COMMAND_READ | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
             "server", "1.0.0", "record",
             "Returns the version of a source's pending write, or 0, for loomctl source retry.",
-            RECORD_KEY, LOOM_PERMS(LOOM_PERM_READ), OPERATOR_ACL),
+            RECORD_KEY, LOOM_PERMS(LOOM_PERM_READ), OPERATOR_ACL("")),
     CMD_DEF("loom.adopt", run_adopt, 3, OPERATOR | COMMAND_GROWS, "server", "1.0.0", "record value",
             "Creates the state of a source from a record of a backup, for loomctl restore.",
-            RECORD_KEY, LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL,
+            RECORD_KEY, LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL("set del"),
             .properties = LOOM_CMD_NO_VALUE_READ | LOOM_CMD_NO_LOAD),
     CMD_DEF("loom.discard", run_discard_letters, -3, OPERATOR, "server", "1.0.0", "key id [id ...]",
             "Removes dead letters of sources, for loomctl source discard.", CMD_KEYS(1, 1, 1),
-            LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL,
+            LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL(""),
             .properties = LOOM_CMD_NO_VALUE_READ | LOOM_CMD_NO_LOAD),
     CMD_DEF("loom.abandon", run_abandon, 1, OPERATOR | COMMAND_ALL_KEYS, "server", "1.0.0", "",
             "Removes the pending writes of sources whose section is missing or cannot write.",
-            .shape = SHAPE_ALL_DBS, OPERATOR_ACL, CMD_SPLIT(ALL_GROUPS, NUMBERS)),
+            .shape = SHAPE_ALL_DBS, OPERATOR_ACL(""), CMD_SPLIT(ALL_GROUPS, NUMBERS)),
     {.name = NULL},
 };

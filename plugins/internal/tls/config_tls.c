@@ -188,7 +188,7 @@ static const struct config_def tls_setting_defs[] = {
         "Whether cluster nodes use mutual TLS with each other: off, on, or optional. With "
         "optional, TLS is used with the nodes that support it, which allows a running cluster to "
         "switch over.",
-        .option.choices = modes, APPLY_MODES),
+        .option.flags = LOOM_OPTION_PROTECTED, .option.choices = modes, APPLY_MODES),
     CONFIG_DEF("tls", "http", CHOICE, modes[TLS_FOR_HTTP], "off", 0, 0,
         "Whether the health and metrics endpoints use HTTPS: off, on, or optional (detected from "
         "the first byte of each connection).",

@@ -147,7 +147,7 @@ const struct command command_defs_persistence[] = {
         "Starts a snapshot, which allows the older WAL segments to be deleted."),
     CMD_CONTAINER("loom.backup", cmd_defs_backup, "server", "1.0.0",
                   "Transfers a snapshot to a client. Used by loomctl backup.",
-                  .acl.redis_commands = "sync psync"),
+                  .acl.redis_commands = "sync psync acl|list"),
     CMD_END,
 };
 

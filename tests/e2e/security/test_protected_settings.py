@@ -89,6 +89,7 @@ def test_no_setting_takes_a_path_or_an_address(start_all):
     assert [name for name, row in rows.items() if row["accepts"].startswith("text of") and not row.get("protected")
             and not UNPROTECTED.fullmatch(name)] == []
     assert [name for name, row in rows.items() if row.get("protected") and UNPROTECTED.fullmatch(name)] == []
+    assert [name for name, row in rows.items() if row.get("protected") and row["live"] and "cluster" in row["scope"]] == []
 
 
 @modes.in_every_mode()
@@ -97,7 +98,7 @@ def test_every_route_refuses_every_protected_setting(start_all):
     wire, console, known = nodes[0].wire(), Console(nodes[0]), settings(nodes[0])
     rows = {name: row for name, row in described().items() if row.get("protected") and name in known
             and (row["live"] or name.startswith("storage.file."))}
-    assert {"log.file", "tls.key_file", "cluster.secret", "discovery.kubernetes.token_file"} <= rows.keys()
+    assert {"log.file", "tls.key_file", "tls.peers", "cluster.secret", "discovery.kubernetes.token_file"} <= rows.keys()
     for name in [*rows, *THIRD_PARTY_PROTECTED]:
         change, (kind, _, rest) = (name, "canary"), name.partition(".")
         replies = ask_all(wire, [
@@ -157,9 +158,14 @@ def test_the_admin_socket_changes_and_resets_protected_settings(scene, start_all
     assert PROTECTED in wire.ask("CONFIG", "RESET")
     assert admin.ask("CONFIG", "RESET", "command.options.text") == "OK"
     assert admin.ask("PLUGIN", "SWAP", "exporter", "options", "token", "hush") == "OK"
-    assert "refused" not in applied(admin, "exporter.options.text", "all")
-    assert {(settings(node)["exporter.options.text"], settings(node)["command.options.text"]) for node in nodes} == \
-        {("all", "")}
+    # A client may choose the members through discovery, so they do not accept each other's admin sockets.
+    assert applied(admin, "exporter.options.text", "own").count(PROTECTED) == len(nodes) - 1
+    assert [(settings(node)["exporter.options.text"], settings(node)["command.options.text"]) for node in nodes] == \
+        [("own", "")] + [("", "")] * (len(nodes) - 1)
+    swap = subprocess.run([where.build() / "loomctl", "-h", admin.socket.getpeername(), "plugin", "swap", "exporter",
+                           "options", "text=swapped"], capture_output=True, text=True, timeout=60, check=False)
+    assert value_of(wire, "exporter.options.text") == "swapped", swap.stderr
+    assert ("other members are unchanged" in swap.stdout) == (len(nodes) > 1)
 
 
 @modes.on(slow=(modes.replicated, modes.cache_mode))
@@ -171,7 +177,7 @@ def test_each_member_applies_its_own_setting(scene, mode):
     until(lambda: PROTECTED in wire.ask("CONFIG", "SET", "command.options.text", "path"), "the refusal of a member")
     assert PROTECTED in applied(wire, "exporter.options.text", "path")
     assert [(settings(node)["exporter.options.text"], settings(node)["command.options.text"])
-            for node in cluster.nodes] == [("path", ""), ("path", ""), ("", "")]
+            for node in cluster.nodes] == [("path", ""), ("", ""), ("", "")]
 
 
 def own_address():

@@ -203,9 +203,13 @@ int plugin_run_swap(struct link *link, const struct ctl_args *args, struct error
     redisReply *members = NULL;
     int rc = link_ask(link, WORDS("LOOM.CLUSTER", "MEMBERS"), &members, error);
     bool is_cluster = rc == 0 && members->type == REDIS_REPLY_ARRAY && members->elements > 1;
+    /* The other members do not have the rights of this socket. */
+    bool is_alone = !is_cluster || *link->where == '/';
 
-    if (!is_cluster) rc = swap_at_node(link, args, error);
-    for (size_t i = 0; is_cluster && rc == 0 && i < members->elements; i++) {
+    if (is_alone) rc = swap_at_node(link, args, error);
+    if (is_alone && is_cluster && rc == 0)
+        puts("The other members are unchanged. Repeat this command on the socket of each.");
+    for (size_t i = 0; !is_alone && rc == 0 && i < members->elements; i++) {
         if (slice_is(link_text(members->element[i], "state"), "removed")) continue;
         if ((rc = swap_at_member(members->element[i], args, error)) != 0)
             error_wrap(error, "swap stopped, and the members not listed above are unchanged");

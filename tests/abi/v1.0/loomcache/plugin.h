@@ -26,9 +26,10 @@
  *   [control]     On the control thread, which all node-wide work shares. Never block.
  *   [any-thread]  On any thread, at any time.
  *
- * Neither an exception nor longjmp() may cross a call between the host and a plugin. The host never
- * unloads a shared object, so the plugin's static data stay valid until the process exits. Unless a
- * comment states otherwise, a pointer argument is valid only until the call returns. */
+ * No exception or longjmp() of a plugin may cross a call of the host. The host uses longjmp() only
+ * to leave a command that ignores its timeout (loom_interrupted()). It never unloads a shared
+ * object, so the plugin's static data stay valid until the process exits. Unless a comment states
+ * otherwise, a pointer argument is valid only until the call returns. */
 #ifndef LOOMCACHE_PLUGIN_H
 #define LOOMCACHE_PLUGIN_H
 
@@ -149,7 +150,9 @@ enum loom_option_flag {
      * admin socket can change it, unless server.enable_protected_configs allows more. With this
      * flag, every client that may run CONFIG SET can. Never set it for a path, an address, a
      * credential or code. The options of eviction policies are never protected. */
-    LOOM_OPTION_UNPROTECTED = 16
+    LOOM_OPTION_UNPROTECTED = 16,
+    /* This flag protects an option of any type, such as a switch that turns off authentication. */
+    LOOM_OPTION_PROTECTED = 32
 };
 
 /* This struct defines one option. Create it with one of the LOOM_OPTION macros below. A plugin may
