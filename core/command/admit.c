@@ -8,8 +8,8 @@
 #include "core/store/compact.h"
 #include "core/store/pool.h"
 
-/* admit_dry_run() adds the memory that a call with COMMAND_GROWS would need now to *dry. It locks
- * the partitions of the keys, but changes no data, updates no statistics and writes no reply. It
+/* admit_dry_run() adds the memory that a call with COMMAND_GROWS would need now to *dry. Unless
+ * call->locked, it locks the keys. It changes no data, updates no statistics and writes no reply. It
  * does not run scripts. */
 static void admit_dry_run(const struct call *call, struct dry_run *dry)
 {
@@ -27,13 +27,18 @@ static void admit_dry_run(const struct call *call, struct dry_run *dry)
     if (execute_hash_keys(x, &copy) && copy.n_keys > 0) {
         for (uint32_t i = 0; i < copy.n_keys; i++)
             partition_set_add(&set, copy.keys[i].partition->index);
-        partition_set_lock(&set, copy.store, copy.now_ms);
+        if (!call->locked) partition_set_lock(&set, copy.store, copy.now_ms);
         dry_run_attach_all(copy.store, &set, dry);
         copy.command->run(&copy);
         dry_run_attach_all(copy.store, &set, NULL);
-        partition_set_unlock(&set, copy.store);
+        if (!call->locked) partition_set_unlock(&set, copy.store);
     }
     reply_free(&discarded);
+}
+
+static bool admit_dry(const struct call *call, const struct dry_run *dry)
+{
+    return dry_run_admit(call->store, dry, call->now_ms) == 0 || call_failed(call, LOOM_E_NOSPACE);
 }
 
 /* admit_measured() is not inlined, so that a small write does not pay for its stack frame. */
@@ -45,8 +50,7 @@ static __attribute__((noinline)) bool admit_measured(const struct call *call)
     dry_run_init(&dry);
     unit_begin(&unit, call, UNIT_COMMAND, false);
     admit_dry_run(call, &dry);
-    if (unit_end(&unit, call->reply->bytes) != UNIT_RUNS) return false;
-    return dry_run_admit(call->store, &dry, call->now_ms) == 0 || call_failed(call, LOOM_E_NOSPACE);
+    return unit_end(&unit, call->reply->bytes) == UNIT_RUNS && admit_dry(call, &dry);
 }
 
 bool admit_call(const struct call *call)
@@ -71,7 +75,7 @@ static bool admit_queued(const struct call *exec, const struct transaction *t, s
     struct call call = *exec;
     struct unit unit;
 
-    call.session = &session;
+    call.session = &session, call.locked = true;
     unit_begin(&unit, exec, UNIT_TRANSACTION, false);
     for (struct transaction_cursor at = {0}; unit.stop == UNIT_RUNS && transaction_next(t, &at);) {
         const struct queued *q = at.q;
@@ -90,6 +94,7 @@ static bool admit_queued(const struct call *exec, const struct transaction *t, s
 
 bool admit_transaction(struct call *exec, const struct transaction *t)
 {
+    struct partition_set set = t->partitions;
     struct dry_run dry;
 
     if (!(t->flags & COMMAND_GROWS) ||
@@ -98,10 +103,12 @@ bool admit_transaction(struct call *exec, const struct transaction *t)
     if (t->n_fingerprints == 0 && watched_changed_now(&t->watched, exec->store, exec->now_ms))
         return true; /* EXEC will abort anyway. */
     dry_run_init(&dry);
-    if (!admit_queued(exec, t, &dry)) return false;
-    if (dry_run_admit(exec->store, &dry, exec->now_ms) == 0) return true;
-    call_failed(exec, LOOM_E_NOSPACE);
-    return false;
+    if (t->locks_all) partition_set_all(&set, exec->store);
+    partition_set_lock(&set, exec->store, exec->now_ms); /* The wait must not count as its time. */
+    bool is_in_time = admit_queued(exec, t, &dry);
+
+    partition_set_unlock(&set, exec->store);
+    return is_in_time && admit_dry(exec, &dry);
 }
 
 bool admit_despite_shortage(struct call *call)

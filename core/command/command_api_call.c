@@ -65,6 +65,13 @@ __attribute__((noinline)) static void reply_of_kind(struct reply *reply, enum lo
     }
 }
 
+/* note_large_value() charges without a poll, and makes the next command read the clock. */
+static void note_large_value(struct command_api_call *api, size_t bytes)
+{
+    api->public.work_left_bytes -= (int64_t)bytes;
+    store_has_waited = true;
+}
+
 /* reply_large() sends bytes that lie in the blob of the last found value without copying them. Only
  * a string is ever edited in place, and the command may still be editing it. */
 __attribute__((noinline)) static void reply_large(struct command_api_call *api, const char *at,
@@ -73,7 +80,7 @@ __attribute__((noinline)) static void reply_large(struct command_api_call *api, 
     loom_entry *e = api->found_key != COMMAND_API_NO_KEY ? api->found : NULL;
     struct blob *blob = e != NULL && !call_is_string(e) ? entry_value(e).blob : NULL;
 
-    api->public.work_left_bytes -= (int64_t)bytes; /* A reply cannot fail, so it does not poll. */
+    note_large_value(api, bytes);
     if (blob != NULL && bytes <= blob->bytes && bytes >= blob->bytes / SHARE_FACTOR &&
         (uintptr_t)at - (uintptr_t)blob_data(blob) <= blob->bytes - bytes)
         reply_blob(api->call->reply, blob, at, bytes);
@@ -256,7 +263,7 @@ static inline int read_value(struct command_api_call *api, uint32_t key, loom_en
     int rc = value_read(api->call->keys[key].partition, e, ret);
 
     if (rc != 0) return command_api_failed(api, rc);
-    api->public.work_left_bytes -= (int64_t)ret->bytes;
+    if (ret->bytes > COPY_MAX_BYTES) note_large_value(api, ret->bytes);
     return 0;
 }
 

@@ -36,11 +36,6 @@ const struct loom_type *types_find_id(struct loom_slice id);
 /* types_kind() returns the number of the type's packed encoding, or ENTRY_TYPE_STRING if type is
  * NULL. */
 uint8_t types_kind(const struct loom_type *type);
-/* types_accept_packed() validates a packed value that comes from outside the process. */
-static inline bool types_accept_packed(const struct loom_type *type, struct loom_slice packed)
-{
-    return !type->never_packed && (type->validate == NULL || type->validate(packed));
-}
 
 /* value_type() returns the type of an entry's value, or NULL for a string. This and the following
  * functions need the partition's lock. */

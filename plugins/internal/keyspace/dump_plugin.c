@@ -16,6 +16,7 @@
 #include "core/store/types.h"
 #include "plugins/common/pack.h"
 #include "plugins/common/rdb.h"
+#include "plugins/internal/common/packed_value.h"
 #include "plugins/internal/common/reply_texts.h"
 #include "plugins/internal/common/source_state_type.h"
 #include "plugins/internal/keyspace/keyspace.h"

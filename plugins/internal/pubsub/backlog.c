@@ -1,23 +1,26 @@
 /* This file delivers messages later if their thread has no time for them (see backlog.h). */
 #include "plugins/internal/pubsub/backlog.h"
 
+#include <sys/param.h>
+
 #include "core/base/clock.h"
+#include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/mutex.h"
 #include "core/command/unit.h"
+#include "plugins/internal/common/time_budget.h"
 #include "plugins/internal/pubsub/patterns.h"
 
-#define SUBSCRIBER_NS 64u /* Writing a message to one outbox takes about this long. */
-/* A cheap message takes about as long as its thread has needed to create it. The message of an
- * overdue backlog may take longer, so that a subscriber with a few hundred patterns stays. */
+#define BUDGET_NS 50000000u
+/* A cheap message is not charged, because its thread has needed about as long to create it. */
 #define CHEAP_NS 1024u
-#define OVERDUE_NS 32768u
 #define CHANNEL_BYTE_NS 8u
-#define SLICE_NS 2000000u /* The I/O thread serves its clients again after this time. */
+#define SLICE_NS 2000000u /* An I/O thread serves its clients again after this time. */
+#define LARGE_BYTES (1u << 20)
 
 struct late_message {
     struct late_message *next;
-    uint64_t since_ms;
+    uint64_t since_ns;
     enum topic_kind kind;
     size_t channel_bytes, text_bytes;
     char bytes[];
@@ -25,59 +28,43 @@ struct late_message {
 
 /* ---- the budget of a thread --------------------------------------------------------------- */
 
-static _Thread_local struct {
-    uint64_t left_ns, at_ns;
-} budget;
+static _Thread_local struct time_budget budget;
 
-static uint64_t budget_left_ns(void)
+void backlog_charge(uint64_t ns)
 {
-    uint64_t now_ns = clock_monotonic_ns();
-
-    budget.left_ns += (now_ns - budget.at_ns) / 2;
-    if (budget.left_ns > PATTERNS_COST_MAX_NS) budget.left_ns = PATTERNS_COST_MAX_NS;
-    budget.at_ns = now_ns;
-    return budget.left_ns;
-}
-
-/* budget_pay() subtracts the time since the last budget_left_ns(). */
-static void budget_pay(void)
-{
-    uint64_t spent_ns = clock_monotonic_ns() - budget.at_ns;
-
-    budget.left_ns += spent_ns / 2;
-    budget.left_ns -= spent_ns < budget.left_ns ? spent_ns : budget.left_ns;
-    budget.at_ns += spent_ns;
+    if (ns > CHEAP_NS) time_budget_charge(&budget, ns);
 }
 
 bool backlog_try_lock(struct broker *b)
 {
-    if (pthread_mutex_trylock(&b->lock) == 0) return true;
-    uint64_t wait_ms = budget_left_ns() / 1000000;
-    const struct timespec until = deadline_after_ms(CLOCK_REALTIME, wait_ms);
-    bool is_locked = wait_ms > 0 && pthread_mutex_timedlock(&b->lock, &until) == 0;
+    const uint64_t wait_ms = time_budget_left_ns(&budget, BUDGET_NS) / 1000000;
 
-    budget_pay();
+    if (wait_ms == 0 || pthread_mutex_trylock(&b->lock) == 0) return wait_ms > 0;
+    const uint64_t start_ns = clock_monotonic_ns();
+    const struct timespec until = deadline_after_ms(CLOCK_REALTIME, wait_ms);
+    bool is_locked = pthread_mutex_timedlock(&b->lock, &until) == 0;
+
+    backlog_charge(MIN(clock_monotonic_ns() - start_ns, wait_ms * 1000000));
     return is_locked;
 }
 
-static bool costs_at_most(const struct broker *b, enum topic_kind kind, struct loom_slice channel,
-                          uint64_t max_ns)
+static uint64_t cheap_ns(struct loom_slice channel)
 {
-    const struct topic *topic = broker_find(b, kind, channel);
-    uint64_t ns = topic != NULL ? (uint64_t)topic->n_subscriptions * SUBSCRIBER_NS : 0;
-
-    return ns + (kind == TOPIC_CHANNEL ? patterns_cost_ns(b, channel, max_ns) : 0) <= max_ns;
+    return CHEAP_NS + CHANNEL_BYTE_NS * channel.len;
 }
 
 /* deliver_now() returns false if the budget is too small. The caller holds the broker's lock. */
 static bool deliver_now(struct broker *b, enum topic_kind kind, struct loom_slice channel,
                         struct loom_slice text)
 {
-    bool is_cheap = costs_at_most(b, kind, channel, CHEAP_NS + CHANNEL_BYTE_NS * channel.len);
-    bool fits = is_cheap || costs_at_most(b, kind, channel, budget_left_ns());
+    const uint64_t left_ns = time_budget_left_ns(&budget, BUDGET_NS);
+    uint64_t ns = kind == TOPIC_CHANNEL ? patterns_cost_ns(b, channel, left_ns) : 0;
+    bool fits = ns <= left_ns;
 
-    if (fits) broker_deliver(b, kind, channel, text);
-    if (!is_cheap) budget_pay();
+    /* The estimate itself visits every pattern, and takes about as long again. */
+    ns = ns > cheap_ns(channel) ? 2 * MIN(ns, left_ns) : 0;
+    if (fits) ns += broker_deliver(b, kind, channel, text) * BACKLOG_SUBSCRIBER_NS;
+    backlog_charge(ns);
     return fits;
 }
 
@@ -88,12 +75,20 @@ static size_t late_bytes(const struct late_message *m)
     return sizeof *m + m->channel_bytes + m->text_bytes;
 }
 
-static bool is_overdue(const struct backlog *backlog, const struct late_message *m)
+static uint64_t timeout_ns(void)
 {
-    uint64_t timeout_ms = LOAD_RELAXED(unit_limits.timeout_ms);
+    uint64_t ms = LOAD_RELAXED(unit_limits.timeout_ms);
 
-    return LOAD_RELAXED(backlog->bytes) > BACKLOG_BYTES_MAX / 2 ||
-           (timeout_ms != 0 && clock_boot_ms() > m->since_ms + timeout_ms);
+    return ms != 0 ? ms * 1000000 : UINT64_MAX / 2;
+}
+
+/* An overdue message may cost so much that the backlog is empty after another timeout. */
+static uint64_t cost_max_ns(const struct backlog *backlog, const struct late_message *m)
+{
+    if (clock_monotonic_ns() < m->since_ns + timeout_ns()) return patterns_cost_max_ns();
+    uint64_t share_ns = MIN(timeout_ns() / LOAD_RELAXED(backlog->n), patterns_cost_max_ns());
+
+    return MAX(share_ns, cheap_ns(slice_of(m->bytes, m->channel_bytes)));
 }
 
 /* deliver_oldest() returns the size of the message, or 0 if there is none. The message stays in the
@@ -109,15 +104,13 @@ static size_t deliver_oldest(struct broker *b)
     if (m != NULL) {
         const struct loom_slice channel = slice_of(m->bytes, m->channel_bytes);
 
-        if (m->kind == TOPIC_CHANNEL)
-            patterns_limit(b, channel,
-                           is_overdue(backlog, m) ? OVERDUE_NS + CHANNEL_BYTE_NS * channel.len
-                                                  : PATTERNS_COST_MAX_NS);
+        if (m->kind == TOPIC_CHANNEL) patterns_limit(b, channel, cost_max_ns(backlog, m));
         broker_deliver(b, m->kind, channel, slice_of(m->bytes + m->channel_bytes, m->text_bytes));
         bytes = late_bytes(m);
         pthread_mutex_lock(&backlog->lock);
         __atomic_store_n(&backlog->first, m->next, __ATOMIC_RELEASE);
         STORE_RELAXED(backlog->bytes, backlog->bytes - bytes);
+        STORE_RELAXED(backlog->n, backlog->n - 1);
         pthread_mutex_unlock(&backlog->lock);
     }
     pthread_mutex_unlock(&b->lock);
@@ -125,32 +118,41 @@ static size_t deliver_oldest(struct broker *b)
     return bytes;
 }
 
-void backlog_flush(struct broker *b)
+bool backlog_flush(struct broker *b)
 {
-    for (size_t left = LOAD_RELAXED(b->backlog.bytes), bytes; left > 0; left -= bytes)
-        if ((bytes = deliver_oldest(b)) == 0 || bytes > left) break;
+    size_t left = LOAD_RELAXED(b->backlog.bytes), bytes = 0;
+    const uint64_t until_ns = left > 0 ? clock_monotonic_ns() + timeout_ns() : 0;
+
+    for (; left > 0 && (bytes = deliver_oldest(b)) != 0 && bytes < left; left -= bytes)
+        if (clock_monotonic_ns() >= until_ns) return false;
+    return true;
 }
 
 static void deliver_slice(struct loop *loop, void *arg);
 
-/* The caller of backlog_wake() holds the backlog's lock. */
+/* backlog_wake() wakes all I/O threads, because any of them may be running a slow command. The
+ * caller holds the backlog's lock. */
 static void backlog_wake(struct broker *b)
 {
     struct backlog *backlog = &b->backlog;
 
-    if (backlog->is_posted || backlog->first == NULL || backlog->server == NULL) return;
-    backlog->is_posted = loop_post(backlog->server->loops[0], deliver_slice, b) == 0;
+    if (backlog->first == NULL || backlog->server == NULL) return;
+    for (uint32_t i = 0; i < LOAD_RELAXED(backlog->server->n_loops); i++)
+        if (!backlog->is_posted[i])
+            backlog->is_posted[i] = loop_post(backlog->server->loops[i], deliver_slice, b) == 0;
 }
 
 static void deliver_slice(struct loop *loop, void *arg)
 {
     struct broker *b = arg;
-    const uint64_t until_ns = clock_monotonic_ns() + SLICE_NS;
+    const uint64_t start_ns = clock_monotonic_ns();
 
-    (void)loop;
-    while (deliver_oldest(b) != 0 && clock_monotonic_ns() < until_ns) continue;
+    while (deliver_oldest(b) != 0 &&
+           clock_monotonic_ns() - start_ns <
+               (LOAD_RELAXED(b->backlog.bytes) > LARGE_BYTES ? timeout_ns() : SLICE_NS))
+        continue;
     pthread_mutex_lock(&b->backlog.lock);
-    b->backlog.is_posted = false;
+    b->backlog.is_posted[loop->index] = false;
     backlog_wake(b);
     pthread_mutex_unlock(&b->backlog.lock);
 }
@@ -167,11 +169,14 @@ static void backlog_add(struct broker *b, enum topic_kind kind, struct loom_slic
 
     if (m == NULL) {
         __atomic_fetch_add(&b->n_dropped, 1, __ATOMIC_RELAXED);
+        LOG_WARN("pubsub", "message dropped: too many wait for slow patterns or many subscribers. "
+                           "Publish less at once, or use fewer patterns");
         return;
     }
-    *m = (struct late_message){NULL, clock_boot_ms(), kind, channel.len, text.len};
+    *m = (struct late_message){NULL, clock_monotonic_ns(), kind, channel.len, text.len};
     memcpy(mempcpy(m->bytes, channel.data, channel.len), text.data, text.len);
     pthread_mutex_lock(&backlog->lock);
+    STORE_RELAXED(backlog->n, backlog->n + 1);
     if (backlog->first == NULL) __atomic_store_n(&backlog->first, m, __ATOMIC_RELEASE);
     else backlog->last->next = m;
     backlog->last = m;

@@ -248,21 +248,25 @@ static void deliver_locally(struct broker *b, enum topic_kind kind, struct publi
 static uint64_t deliver_and_count(struct broker *b, enum topic_kind kind, struct publication *p)
 {
     bool has_patterns = kind == TOPIC_CHANNEL && b->n_topics[TOPIC_PATTERN] > 0;
-    uint64_t ns = has_patterns ? patterns_limit(b, p->channel, PATTERNS_COST_MAX_NS) : 0;
+    const uint64_t max_ns = patterns_cost_max_ns();
+    uint64_t ns = has_patterns ? patterns_limit(b, p->channel, max_ns) : 0;
 
     deliver_locally(b, kind, p);
     for (struct pattern_cursor at = {0};
          has_patterns && patterns_next(b, p->channel, PATTERNS_COUNTED, &at) &&
-         (ns += glob_cost(at.pattern->glob, p->channel.len)) <= PATTERNS_COST_MAX_NS;)
+         (ns += glob_cost(at.pattern->glob, p->channel.len)) <= max_ns;)
         if (at.pattern->n_remote > 0 && glob_match(at.pattern->glob, p->channel))
             p->n_remote += at.pattern->n_remote;
     return p->n_receivers + p->n_remote;
 }
 
-void broker_deliver(struct broker *b, enum topic_kind kind, struct loom_slice channel,
-                    struct loom_slice text)
+uint64_t broker_deliver(struct broker *b, enum topic_kind kind, struct loom_slice channel,
+                        struct loom_slice text)
 {
-    deliver_locally(b, kind, &(struct publication){.channel = channel, .text = text});
+    struct publication p = {.channel = channel, .text = text};
+
+    deliver_locally(b, kind, &p);
+    return p.n_receivers;
 }
 
 uint64_t broker_count_receivers(struct broker *b, enum topic_kind kind, struct loom_slice channel)

@@ -18,6 +18,7 @@
 
 #include "core/base/index.h"
 #include "core/server/client_ops.h"
+#include "plugins/internal/common/client_data.h"
 
 #define BROKER_NAME_MAX 65535u
 #define BROKER_PREFIX_MAX 128u
@@ -91,13 +92,13 @@ struct mailbox {
 };
 
 /* See backlog.h. The lock comes after that of the broker, and only a loop's post_lock is taken while
- * it is held. `bytes` and `server` may be read with LOAD_RELAXED() without it. */
+ * it is held. `n`, `bytes` and `server` may be read with LOAD_RELAXED() without it. */
 struct backlog {
     pthread_mutex_t lock;
     struct late_message *first, *last;
-    size_t bytes;
+    size_t n, bytes;
     struct server *server;
-    bool is_posted; /* True if a callback that delivers messages is posted to an I/O thread. */
+    bool is_posted[SERVER_LOOPS_MAX]; /* True if a delivery is posted to that I/O thread. */
 };
 
 struct broker {
@@ -151,14 +152,14 @@ void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind 
 /* broker_publish() writes a message to the outboxes of the matching subscribers on this node.
  * `kind` is TOPIC_CHANNEL or TOPIC_SHARD. `current_loop` is the calling I/O thread if that thread
  * can send the messages before it sleeps, and NULL otherwise. The function takes the lock itself.
- * It is for a client's command, and may take PATTERNS_COST_MAX_NS. Others use backlog_publish().
+ * It is for a client's command, and may take patterns_cost_max_ns(). Others use backlog_publish().
  * Returns: the number of receivers on all nodes. */
 uint64_t broker_publish(struct broker *b, struct loop *current_loop, enum topic_kind kind,
                         struct loom_slice channel, struct loom_slice text);
 /* broker_deliver() is the part of broker_publish() that the backlog needs. The caller has bounded
- * the cost of the patterns. */
-void broker_deliver(struct broker *b, enum topic_kind kind, struct loom_slice channel,
-                    struct loom_slice text);
+ * the cost of the patterns. It returns the number of local receivers. */
+uint64_t broker_deliver(struct broker *b, enum topic_kind kind, struct loom_slice channel,
+                        struct loom_slice text);
 /* broker_count_receivers() returns what broker_publish() would return, but sends nothing. */
 uint64_t broker_count_receivers(struct broker *b, enum topic_kind kind, struct loom_slice channel);
 

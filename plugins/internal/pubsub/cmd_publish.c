@@ -1,5 +1,6 @@
 /* This file implements PUBLISH and SPUBLISH, including the broadcast to other nodes, and PUBSUB. */
 #include "core/command/call.h"
+#include "core/command/pending_reply.h"
 #include "core/protocol/reply_reader.h"
 #include "core/server/cmd_defs.h"
 #include "plugins/common/glob.h"
@@ -71,8 +72,11 @@ static void publish_message(struct call *call, enum topic_kind kind)
         reply_error(call->reply, "%s", refusal);
         return;
     }
+    if (!backlog_flush(b)) {
+        reply_error(call->reply, REQUEST_TIMED_OUT "earlier messages are still being delivered");
+        return;
+    }
     publish_to_nodes(server, parts, 3);
-    backlog_flush(b);
     struct loop *current_loop = call->detached ? NULL : conn_of(call->session)->loop;
 
     reply_int(call->reply, (int64_t)broker_publish(b, current_loop, kind, channel, text));

@@ -110,7 +110,14 @@ int monitor_receive(void *broker, struct loom_slice line)
         memchr(line.data, '\n', line.len) != line.data + line.len - 1 ||
         line.data[line.len - 2] != '\r')
         return LOOM_E_INVALID;
-    if (backlog_try_lock(broker)) monitors_deliver(broker, line);
+    struct broker *b = broker;
+
+    if (backlog_try_lock(b)) {
+        backlog_charge(b->n_monitors * (BACKLOG_SUBSCRIBER_NS + line.len / 4));
+        monitors_deliver(b, line);
+    } else {
+        __atomic_fetch_add(&b->n_dropped, 1, __ATOMIC_RELAXED);
+    }
     return 0;
 }
 

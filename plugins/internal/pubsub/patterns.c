@@ -1,6 +1,7 @@
 /* This file indexes the patterns, and disconnects subscribers whose patterns cost too much. */
 #include "plugins/internal/pubsub/patterns.h"
 
+#include "core/command/unit.h"
 #include "plugins/common/glob.h"
 #include "plugins/internal/pubsub/outbox.h"
 
@@ -41,6 +42,13 @@ void patterns_count_receiver(struct topic *pattern, int by)
 
     LIST_REMOVE(pattern, of_prefix);
     LIST_INSERT_HEAD(&pattern->prefix->patterns[list], pattern, of_prefix);
+}
+
+uint64_t patterns_cost_max_ns(void)
+{
+    uint64_t ms = LOAD_RELAXED(unit_limits.timeout_ms);
+
+    return (ms == 0 || ms > 1000 ? 1000 : ms < 30 ? 30 : ms) * 1000000;
 }
 
 uint64_t patterns_cost_ns(const struct broker *b, struct loom_slice channel, uint64_t max_ns)

@@ -10,9 +10,6 @@
 
 #include "plugins/internal/pubsub/broker.h"
 
-/* This is the limit for one message. It allows half a million patterns without a prefix. */
-#define PATTERNS_COST_MAX_NS (UINT64_C(1) << 25)
-
 /* A zeroed cursor is before the first pattern. */
 struct pattern_cursor {
     struct topic *pattern;
@@ -29,6 +26,9 @@ int patterns_add(struct broker *b, struct topic *pattern);
  * pattern. */
 void patterns_count_receiver(struct topic *pattern, int by);
 
+/* patterns_cost_max_ns() returns the limit for one message. It is server.command_timeout, but from
+ * 30 ms to a second, because the broker's lock is held meanwhile. It needs no lock. */
+uint64_t patterns_cost_max_ns(void);
 /* patterns_cost_ns() estimates the time to match a channel for this node's subscribers. It stops
  * counting above max_ns. */
 uint64_t patterns_cost_ns(const struct broker *b, struct loom_slice channel, uint64_t max_ns);

@@ -8,7 +8,8 @@
 #include "plugins/internal/pubsub/backlog.h"
 
 #define DIGEST_INTERVAL_MS 1000u
-#define STEP_TOPICS 4096u /* Maximum number of counts that are resent or removed in one tick. */
+#define COMPILE_BYTE_NS 64u /* This is charged for each byte of a new pattern. */
+#define STEP_TOPICS 4096u   /* Maximum number of counts that are resent or removed in one tick. */
 #define STEP_BYTES (256u << 10)
 #define HEAD_BYTES_MAX 17u
 
@@ -192,6 +193,7 @@ static int receive_count(struct subscriber_counts *c, struct counts_node *at, st
                                                        : broker_find(c->broker, kind, name);
     struct remote_count *count = topic != NULL ? remote_count_find(c, at, topic) : NULL;
 
+    if (count == NULL && kind == TOPIC_PATTERN) backlog_charge(name.len * COMPILE_BYTE_NS);
     if (count == NULL && topic != NULL) count = remote_count_create(c, at, topic);
     if (count != NULL) remote_count_set(c, count, n);
     else broker_trim(c->broker, topic);

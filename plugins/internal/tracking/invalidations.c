@@ -39,7 +39,7 @@ static uint64_t cap_before_seq(uint64_t sent, uint64_t waiting)
 
 void fence_advance(struct tracking *t)
 {
-    uint64_t sent = LOAD_RELAXED(t->fence->raised);
+    uint64_t sent = cap_before_seq(LOAD_RELAXED(t->fence->raised), t->owed_seq);
 
     for (uint32_t i = 0; i < t->server->n_loops; i++) {
         sent = cap_before_seq(sent, t->mailboxes[i].ready_seq);
@@ -59,6 +59,7 @@ void fence_advance(struct tracking *t)
  * all keys. */
 void fence_tick(struct tracking *t, uint64_t now_ms)
 {
+    table_settle(t);
     bool is_held = fence_holds(t->fence, t->marked_seq);
 
     if (!is_held || now_ms >= t->marked_ms + nodes_wait_ms(t)) {
@@ -245,6 +246,7 @@ void invalidations_send(struct conn *conn)
 
     pthread_mutex_lock(&t->lock);
     if (t->n_readers > 0) nodes_check_lease(t);
+    table_settle(t);
     if (conn->closing >= CONN_LINGERING) invalidations_discard(t, receiver);
     invalidations_take(receiver, &before_replies, &after_replies);
     pthread_mutex_unlock(&t->lock);

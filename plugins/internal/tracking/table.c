@@ -1,7 +1,12 @@
 /* This file implements the tracking table, which records which client tracks which key or prefix.
  * As in Redis, a key is identified by its name alone, regardless of the database. */
 #include "core/base/mem.h"
+#include "plugins/internal/common/time_budget.h"
 #include "plugins/internal/tracking/tracking.h"
+
+#define BUDGET_NS 400000000u /* The estimates are generous, so this takes about 100 ms. */
+#define READER_NS 200u
+#define CHEAP_NS 4096u /* Less work for one key is not charged. */
 
 /* ---- trackers -------------------------------------------------------------------------------- */
 
@@ -51,8 +56,8 @@ static bool subject_is_obsolete(const struct tracking *t, const struct subject *
     return !subject->is_prefix && subject->n_flushes != t->n_flushes;
 }
 
-static void subject_invalidate(struct tracking *t, struct subject *subject,
-                               const struct loom_slice *key, uint64_t writer);
+static uint64_t subject_invalidate(struct tracking *t, struct subject *subject,
+                                   const struct loom_slice *key, uint64_t writer);
 
 static struct subject *subject_find(struct tracking *t, struct loom_slice name, bool is_prefix)
 {
@@ -161,14 +166,15 @@ void table_remove(struct tracking *t, struct interest *interest)
 /* ---- invalidating ---------------------------------------------------------------------------- */
 
 /* subject_invalidate() queues an invalidation of `key` for each reader of the subject, unless key
- * is NULL. A key subject is then removed from the table, while a prefix stays. */
-static void subject_invalidate(struct tracking *t, struct subject *subject,
-                               const struct loom_slice *key, uint64_t writer)
+ * is NULL. A key subject is then removed from the table, while a prefix stays. The function returns the number of readers. */
+static uint64_t subject_invalidate(struct tracking *t, struct subject *subject,
+                                   const struct loom_slice *key, uint64_t writer)
 {
     bool is_prefix = subject->is_prefix;
     uint32_t series = is_prefix ? (uint32_t)subject->node.hash | 1 : 0;
+    uint64_t n = 0;
 
-    for (struct interest *each = LIST_FIRST(&subject->interests), *next; each; each = next) {
+    for (struct interest *each = LIST_FIRST(&subject->interests), *next; each; each = next, n++) {
         struct tracker *reader = each->reader;
         bool is_own = reader->id == writer;
 
@@ -179,6 +185,7 @@ static void subject_invalidate(struct tracking *t, struct subject *subject,
         if (key != NULL) invalidation_add(t, reader, key, series, is_own);
         if (!is_prefix) table_remove(t, each);
     }
+    return n;
 }
 
 bool table_trim(struct tracking *t, uint32_t n)
@@ -197,22 +204,57 @@ bool table_trim(struct tracking *t, uint32_t n)
     return false;
 }
 
-void table_invalidate(struct tracking *t, const struct loom_slice *key, uint64_t writer)
+static void invalidate_all(struct tracking *t, uint64_t writer)
 {
-    struct subject *subject;
     struct tracker *reader;
 
-    if (key == NULL) {
-        LIST_FOREACH (reader, &t->readers, of_readers)
-            invalidation_add(t, reader, NULL, 0, reader->id == writer);
-        t->n_flushes++;
-        table_trim(t, TRIM_BATCH);
-        return;
-    }
+    LIST_FOREACH (reader, &t->readers, of_readers)
+        invalidation_add(t, reader, NULL, 0, reader->id == writer);
+    t->owed_seq = 0;
+    t->n_flushes++;
+    table_trim(t, TRIM_BATCH);
+}
+
+/* invalidate_key() returns an estimate of the time that the prefixes have taken. A tracked key is
+ * removed, so its readers have paid for it with their reads. */
+static uint64_t invalidate_key(struct tracking *t, const struct loom_slice *key, uint64_t writer)
+{
+    struct subject *subject;
+    uint64_t ns = 0;
+
     if (t->n_keys > 0 && (subject = subject_find(t, *key, false)) != NULL)
         subject_invalidate(t, subject, key, writer);
-    for (size_t n = 0; t->n_prefixes > 0 && n <= key->len && n <= PREFIX_BYTES_MAX; n++)
-        if (t->n_of_length[n] > 0 &&
-            (subject = subject_find(t, slice_of(key->data, n), true)) != NULL)
-            subject_invalidate(t, subject, key, writer);
+    for (size_t n = 0; t->n_prefixes > 0 && n <= key->len && n <= PREFIX_BYTES_MAX; n++) {
+        if (t->n_of_length[n] == 0) continue;
+        ns += READER_NS + n;
+        if ((subject = subject_find(t, slice_of(key->data, n), true)) != NULL)
+            ns += subject_invalidate(t, subject, key, writer) * (READER_NS + key->len / 4);
+    }
+    return ns;
+}
+
+void table_invalidate(struct tracking *t, const struct loom_slice *key, uint64_t writer)
+{
+    static _Thread_local struct time_budget budget;
+
+    if (t->owed_seq == 0 && time_budget_left_ns(&budget, BUDGET_NS) == 0)
+        t->owed_seq = fence_raise(t);
+    if (t->owed_seq != 0) {
+        struct tracker *own = writer != 0 ? tracker_find(t, writer) : NULL;
+
+        /* The writer's own invalidation must follow its reply. */
+        if (own != NULL && own->mode != 0) invalidation_add(t, own, NULL, 0, true);
+        return;
+    }
+    uint64_t ns = key != NULL ? invalidate_key(t, key, writer) : t->n_readers * READER_NS;
+
+    if (key == NULL) invalidate_all(t, writer);
+    if (ns > CHEAP_NS) time_budget_charge(&budget, ns);
+}
+
+void table_settle(struct tracking *t)
+{
+    if (t->owed_seq == 0) return;
+    invalidate_all(t, 0);
+    invalidations_wake(t);
 }

@@ -20,6 +20,7 @@
 
 #include "core/base/index.h"
 #include "core/server/client_ops.h"
+#include "plugins/internal/common/client_data.h"
 
 #define PREFIX_BYTES_MAX 1024u
 #define PREFIXES_MAX 1024u /* Maximum number of prefixes of one reader. */
@@ -142,6 +143,8 @@ struct tracking {
     struct subject_queue keys; /* All tracked keys, oldest first. */
     /* Number of tracked prefixes of each length. */
     uint32_t n_of_length[PREFIX_BYTES_MAX + 1];
+    /* Not 0 while an invalidation of all keys is owed: its fence sequence number. */
+    uint64_t owed_seq;
     /* The following members belong to invalidations.c. */
     struct tracker_mailbox mailboxes[SERVER_LOOPS_MAX];
     /* The fence is cleared up to timed_out_seq regardless of acknowledgments. marked_seq was the
@@ -192,8 +195,13 @@ void table_remove(struct tracking *t, struct interest *interest);
 bool table_trim(struct tracking *t, uint32_t n);
 /* table_invalidate() queues an invalidation for every reader that tracks `key`, and stops tracking
  * that key. A NULL key invalidates all keys of all readers. `writer` is the id of the local client
- * that made the write, or 0. With NOLOOP, that client is skipped and keeps tracking the key. */
+ * that made the write, or 0. With NOLOOP, that client is skipped and keeps tracking the key.
+ *
+ * Many keys times many BCAST readers cannot be interrupted, and may delay heartbeats. Beyond the
+ * thread's time budget, the function only notes that an invalidation of all keys is owed, and holds
+ * the fence. table_settle() queues that, at the next tick or before any reply to a reader. */
 void table_invalidate(struct tracking *t, const struct loom_slice *key, uint64_t writer);
+void table_settle(struct tracking *t);
 
 /* ---- invalidations.c ------------------------------------------------------------------------- */
 

@@ -373,3 +373,13 @@ def test_only_known_commands_lock_single_partitions():
              if "call_lock(" in (text := file.read_text()) and "call_lock_all(" not in text}
     assert users == {"internal/cluster/commands/cmd_cluster.c"}, \
         "a command that reads several partitions must use call_lock_all(). The keys of one slot need only one lock"
+
+
+@on(in_memory, with_a_wal)
+def test_the_time_follows_fast_reads_of_a_large_value(start):
+    """These commands are not timed one by one, and share a batch with the last one."""
+    wire = start().wire()
+    assert wire.ask("SETRANGE", "large", 30_000_000, "x") and wire.ask("SET", "first", 1, "PX", 10 ** 6) == "OK"
+    wire.send(command("PTTL", "first") + command("DIGEST", "large") * 20 + command("PTTL", "first"))
+    before_ms, *_, after_ms = (wire.reply() for _ in range(22))
+    assert before_ms - after_ms >= 5, "reading 600 MB has taken no time"

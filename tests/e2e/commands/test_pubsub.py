@@ -1,4 +1,6 @@
 """This suite tests pub/sub: delivery across threads and nodes, ordering, transactions, and clients that do not read."""
+import os
+import pathlib
 import resource
 import socket
 import threading
@@ -6,6 +8,7 @@ import threading
 import pytest
 import redis
 
+from kit import where
 from kit.cluster import Cluster, lead
 from kit.durable import Durable
 from kit.network import Network
@@ -131,7 +134,7 @@ def subscribed_to_patterns(node, patterns):
 
 def test_only_the_subscriber_with_slow_patterns_is_closed(scene):
     node = scene.node()
-    slow = subscribed_to_patterns(node, ["*" + "?" * 30_000 + f"b{i}*" for i in range(20)])
+    slow = subscribed_to_patterns(node, ["*" + "?" * 30_000 + f"b{i}*" for i in range(40)])
     modest = subscribed_to_patterns(node, ["*a?a*", "*b*"])
     assert node.wire().ask("PUBLISH", "aaa", "short") == 1 and slow.ask("PING") == [b"pong", b""]
     assert node.wire().ask("PUBLISH", "a" * 65_000, "long") == 1 and slow.is_closed()
@@ -146,6 +149,59 @@ def test_events_that_wait_for_many_patterns_keep_their_order(scene):
     wire.send(command("MSET", *(word for i in range(2000) for word in (i, "v"))) + command("PUBLISH", "last", ""))
     assert [wire.reply(), wire.reply()] == ["OK", 1]
     assert [listener.reply()[2].split(b":")[-1] for _ in range(2001)] == [b"%d" % i for i in range(2000)] + [b"last"]
+
+
+def test_a_long_channel_closes_no_ordinary_subscriber(scene):
+    node = scene.node()
+    listeners = [subscribed_to_patterns(node, [f"*:user{i}:{k}:*" for k in range(100)]) for i in range(10)]
+    assert node.wire().ask("PUBLISH", "x" * 65_000, "v") == 0
+    assert [wire.ask("PING") for wire in listeners] == [[b"pong", b""]] * 10
+
+
+@pytest.mark.slow
+def test_writers_wait_for_a_large_backlog(scene):
+    """The events are 12 MiB, and take far longer to match than to create."""
+    node = scene.node(server__keyspace_events="K$", server__threads=2)
+    wire, listener = node.wire(), subscribed_to_patterns(node, [f"__keyspace@*__:user:{i}:*" for i in range(150)])
+    for k in range(15):
+        assert wire.ask("MSET", *(word for i in range(10_000) for word in (f"other:{k}:{i}", "v"))) == "OK"
+        assert wire.info()["mem_account_clients"] < 8 << 20
+    assert wire.ask("SET", "user:7:name", "v") == "OK" and listener.reply()[2].endswith(b"user:7:name")
+
+
+def crowd(node, n, *commands):
+    wires = [node.wire() for _ in range(n)]
+    for wire in wires:
+        wire.send(b"".join(command(*words.split()) for words in commands))
+    assert not any(isinstance(wire.reply(), Refused) for wire in wires for _ in commands)
+    return wires
+
+
+def cluster_thread_s(node):
+    stats = (path.read_text() for path in pathlib.Path(f"/proc/{node.process.pid}/task").glob("*/stat"))
+    fields = next(stat for stat in stats if "(peers)" in stat).rpartition(")")[2].split()
+    return int(fields[11]) / os.sysconf("SC_CLK_TCK")
+
+
+@pytest.mark.long
+@pytest.mark.elections("1s")
+@pytest.mark.parametrize("commands", [["PSUBSCRIBE *"], ["MONITOR"], ["HELLO 3", "CLIENT TRACKING ON BCAST"]],
+                         ids=["patterns", "monitors", "tracking"])
+def test_a_crowd_of_receivers_causes_no_election(scene, commands):
+    """One script has 20 million messages for the clients of a follower."""
+    cluster = Cluster(scene, server__threads=2, server__process_memory_max="4GiB").start_all().calm()
+    lead(cluster, 0)
+    terms, follower = cluster.status(1)["terms"], cluster.nodes[1]
+    receivers, start_s = crowd(follower, 500, *commands), cluster_thread_s(follower)
+    script = "for i = 1, 2e4 do redis.call('publish', 'c', '') redis.call('set', i, 1) end"
+    assert follower.wire().ask("EVAL", script, 1, "k") is None and cluster.nodes[2].wire().ask("SET", "k", 1) == "OK"
+    assert cluster_thread_s(follower) < start_s + 0.5 * (1 + 4 * bool(where.sanitized()))
+    assert [cluster.status(i)["terms"] for i in range(3)] == [terms] * 3
+    if "HELLO 3" in commands:
+        assert any(receivers[0].reply() == [b"invalidate", None] for _ in range(20_000))
+    for wire in receivers:
+        wire.close()
+    cluster.stop_all()
 
 
 @pytest.mark.slow

@@ -9,7 +9,7 @@ import pytest
 from kit.cluster import Cluster
 from kit.durable import Durable
 from kit.until import until
-from kit.wire import Refused, command
+from kit.wire import Refused, command, on_each_thread
 
 WRITES = """redis.call('incr', 'n') redis.call('del', 'old') redis.call('rpush', 'list', 'x')
 redis.call('publish', 'news', 'undone') """
@@ -285,3 +285,16 @@ def test_a_script_that_outlasts_the_lease_of_the_users_can_be_killed(scene):
         assert runner.reply().startswith("ERR Script killed")
         until(lambda: wire.ask("GET", "n") is None, "the lease to be renewed")
     cluster.stop_all()
+
+
+@pytest.mark.pause_points
+def test_the_wait_for_a_lock_does_not_count_for_a_transaction(scene, pauses):
+    """A node with a memory limit first measures the transaction in a dry run."""
+    node = scene.node(server__threads=2, server__command_timeout="500ms", env=pauses.env)
+    holder, wire = on_each_thread(node, 2)
+    with pauses.at("pause-script-after-log"):
+        holder.send(command("EVAL", "redis.log(redis.LOG_DEBUG, '')", 1, "k"))
+        pauses.wait("pause-script-after-log")
+        wire.send(command("MULTI") + command("SET", "k", 1) * 20 + command("EXEC"))
+        time.sleep(1)  # This is the duration of the script, and does not wait for anything.
+    assert [wire.reply() for _ in range(22)][-1] == ["OK"] * 20

@@ -9,6 +9,7 @@
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 #include "core/store/extension.h"
+#include "plugins/internal/common/packed_value.h"
 
 /* As in the store, the uncompressed length precedes the LZ4 block. */
 #define LZ4_HEAD sizeof(uint32_t)

@@ -14,6 +14,7 @@
 #include "core/store/waiter.h"
 #include "plugins/common/pack.h"
 #include "plugins/internal/common/metadata.h"
+#include "plugins/internal/common/packed_value.h"
 #include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
 #include "plugins/internal/wal/records/load_eviction.h"
