@@ -28,7 +28,7 @@ struct late_message {
 
 /* ---- the budget of a thread --------------------------------------------------------------- */
 
-static _Thread_local struct time_budget budget;
+static _Thread_local struct time_budget budget = {.max_ns = BUDGET_NS};
 
 void backlog_charge(uint64_t ns)
 {
@@ -37,7 +37,7 @@ void backlog_charge(uint64_t ns)
 
 bool backlog_try_lock(struct broker *b)
 {
-    const uint64_t wait_ms = time_budget_left_ns(&budget, BUDGET_NS) / 1000000;
+    const uint64_t wait_ms = time_budget_left_ns(&budget) / 1000000;
 
     if (wait_ms == 0 || pthread_mutex_trylock(&b->lock) == 0) return wait_ms > 0;
     const uint64_t start_ns = clock_monotonic_ns();
@@ -57,7 +57,7 @@ static uint64_t cheap_ns(struct loom_slice channel)
 static bool deliver_now(struct broker *b, enum topic_kind kind, struct loom_slice channel,
                         struct loom_slice text)
 {
-    const uint64_t left_ns = time_budget_left_ns(&budget, BUDGET_NS);
+    const uint64_t left_ns = time_budget_left_ns(&budget);
     uint64_t ns = kind == TOPIC_CHANNEL ? patterns_cost_ns(b, channel, left_ns) : 0;
     bool fits = ns <= left_ns;
 
@@ -111,6 +111,8 @@ static size_t deliver_oldest(struct broker *b)
         __atomic_store_n(&backlog->first, m->next, __ATOMIC_RELEASE);
         STORE_RELAXED(backlog->bytes, backlog->bytes - bytes);
         STORE_RELAXED(backlog->n, backlog->n - 1);
+        STORE_RELAXED(backlog->excess_bytes,
+                      backlog->excess_bytes - MIN(bytes, backlog->excess_bytes));
         pthread_mutex_unlock(&backlog->lock);
     }
     pthread_mutex_unlock(&b->lock);
@@ -142,6 +144,8 @@ static void backlog_wake(struct broker *b)
             backlog->is_posted[i] = loop_post(backlog->server->loops[i], deliver_slice, b) == 0;
 }
 
+/* deliver_slice() keeps its thread until it has made up for the growth of a large backlog, but for
+ * one timeout at most. After that the backlog stays larger, and other clients get their turn. */
 static void deliver_slice(struct loop *loop, void *arg)
 {
     struct broker *b = arg;
@@ -149,9 +153,10 @@ static void deliver_slice(struct loop *loop, void *arg)
 
     while (deliver_oldest(b) != 0 &&
            clock_monotonic_ns() - start_ns <
-               (LOAD_RELAXED(b->backlog.bytes) > LARGE_BYTES ? timeout_ns() : SLICE_NS))
+               (LOAD_RELAXED(b->backlog.excess_bytes) > 0 ? timeout_ns() : SLICE_NS))
         continue;
     pthread_mutex_lock(&b->backlog.lock);
+    if (clock_monotonic_ns() - start_ns >= timeout_ns()) STORE_RELAXED(b->backlog.excess_bytes, 0);
     b->backlog.is_posted[loop->index] = false;
     backlog_wake(b);
     pthread_mutex_unlock(&b->backlog.lock);
@@ -181,6 +186,8 @@ static void backlog_add(struct broker *b, enum topic_kind kind, struct loom_slic
     else backlog->last->next = m;
     backlog->last = m;
     STORE_RELAXED(backlog->bytes, backlog->bytes + late_bytes(m));
+    if (backlog->bytes > LARGE_BYTES)
+        STORE_RELAXED(backlog->excess_bytes, backlog->excess_bytes + late_bytes(m));
     backlog_wake(b);
     pthread_mutex_unlock(&backlog->lock);
 }

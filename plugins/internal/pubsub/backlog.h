@@ -5,7 +5,7 @@
  * ends the wait. So each thread has a time budget for such work. A message beyond that goes to the
  * backlog, as do all later ones, and the I/O threads deliver them in order.
  *
- * While the backlog is large, those threads do nothing else, so writers slow down as they would in
+ * While a large backlog grows, those threads do nothing else, so writers slow down as they would in
  * Redis. If a message has waited for server.command_timeout, the subscribers with the most costly
  * patterns are disconnected (patterns.h). If the backlog is full, messages are dropped and counted.
  *

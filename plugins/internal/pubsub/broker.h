@@ -97,6 +97,7 @@ struct backlog {
     pthread_mutex_t lock;
     struct late_message *first, *last;
     size_t n, bytes;
+    size_t excess_bytes; /* The growth that must be made up for before clients are served. */
     struct server *server;
     bool is_posted[SERVER_LOOPS_MAX]; /* True if a delivery is posted to that I/O thread. */
 };

@@ -246,9 +246,11 @@ void invalidations_send(struct conn *conn)
 
     pthread_mutex_lock(&t->lock);
     if (t->n_readers > 0) nodes_check_lease(t);
-    table_settle(t);
     if (conn->closing >= CONN_LINGERING) invalidations_discard(t, receiver);
     invalidations_take(receiver, &before_replies, &after_replies);
+    /* An owed invalidation of all keys must precede this reply. An overflow is encoded as one. */
+    if (t->owed_seq != 0 && receiver->mode != 0 && receiver->redirect == 0)
+        before_replies.failed = REPLY_OVER_LIMIT;
     pthread_mutex_unlock(&t->lock);
     if (!conn_has_requests(conn)) receiver->has_reads = false;
     invalidations_encode(conn, &before_replies, &conn->loop->reply);

@@ -4,9 +4,9 @@
 #include "plugins/internal/common/time_budget.h"
 #include "plugins/internal/tracking/tracking.h"
 
-#define BUDGET_NS 400000000u /* The estimates are generous, so this takes about 100 ms. */
-#define READER_NS 200u
-#define CHEAP_NS 4096u /* Less work for one key is not charged. */
+#define BUDGET_NS 100000000u
+#define READER_NS 50u
+#define CHEAP_NS 1024u /* Less work for one key is not charged. */
 
 /* ---- trackers -------------------------------------------------------------------------------- */
 
@@ -166,7 +166,8 @@ void table_remove(struct tracking *t, struct interest *interest)
 /* ---- invalidating ---------------------------------------------------------------------------- */
 
 /* subject_invalidate() queues an invalidation of `key` for each reader of the subject, unless key
- * is NULL. A key subject is then removed from the table, while a prefix stays. The function returns the number of readers. */
+ * is NULL. A key subject is then removed from the table, while a prefix stays. The function returns
+ * the number of readers. */
 static uint64_t subject_invalidate(struct tracking *t, struct subject *subject,
                                    const struct loom_slice *key, uint64_t writer)
 {
@@ -226,19 +227,18 @@ static uint64_t invalidate_key(struct tracking *t, const struct loom_slice *key,
         subject_invalidate(t, subject, key, writer);
     for (size_t n = 0; t->n_prefixes > 0 && n <= key->len && n <= PREFIX_BYTES_MAX; n++) {
         if (t->n_of_length[n] == 0) continue;
-        ns += READER_NS + n;
+        ns += READER_NS + n / 4;
         if ((subject = subject_find(t, slice_of(key->data, n), true)) != NULL)
-            ns += subject_invalidate(t, subject, key, writer) * (READER_NS + key->len / 4);
+            ns += subject_invalidate(t, subject, key, writer) * (READER_NS + key->len / 16);
     }
     return ns;
 }
 
 void table_invalidate(struct tracking *t, const struct loom_slice *key, uint64_t writer)
 {
-    static _Thread_local struct time_budget budget;
+    static _Thread_local struct time_budget budget = {.max_ns = BUDGET_NS};
 
-    if (t->owed_seq == 0 && time_budget_left_ns(&budget, BUDGET_NS) == 0)
-        t->owed_seq = fence_raise(t);
+    if (t->owed_seq == 0 && time_budget_left_ns(&budget) == 0) t->owed_seq = fence_raise(t);
     if (t->owed_seq != 0) {
         struct tracker *own = writer != 0 ? tracker_find(t, writer) : NULL;
 

@@ -199,7 +199,7 @@ bool table_trim(struct tracking *t, uint32_t n);
  *
  * Many keys times many BCAST readers cannot be interrupted, and may delay heartbeats. Beyond the
  * thread's time budget, the function only notes that an invalidation of all keys is owed, and holds
- * the fence. table_settle() queues that, at the next tick or before any reply to a reader. */
+ * the fence. table_settle() queues that at the next tick. */
 void table_invalidate(struct tracking *t, const struct loom_slice *key, uint64_t writer);
 void table_settle(struct tracking *t);
 
