@@ -543,17 +543,6 @@ uint64_t partition_scan(struct partition *p, int db, uint64_t cursor,
     return key_index_scan(&p->keys, cursor, visit_live, &visit);
 }
 
-loom_entry *partition_random(struct partition *p, uint8_t db)
-{
-    for (int tries = 0; tries < 128; tries++) {
-        loom_entry *e;
-
-        if (key_table_sample(p->keys.of[db], random_next(&p->random), &e, 1) == 0) return NULL;
-        if (!entry_expired(e, p->now_ms)) return e;
-    }
-    return NULL;
-}
-
 /* ---- periodic maintenance -------------------------------------------------------------------- */
 
 struct expiry_scan {

@@ -484,9 +484,6 @@ void store_flush(struct store *store, uint32_t first, uint32_t n, int db, bool i
  * change the partition. */
 uint64_t partition_scan(struct partition *p, int db, uint64_t cursor,
                         void (*each)(void *arg, loom_entry *e), void *arg);
-/* partition_random() returns a random entry of a physical database, or NULL if sampling found
- * none. */
-loom_entry *partition_random(struct partition *p, uint8_t db);
 
 /* entry_deadline_ms() returns the time from which the key counts as missing, or 0 if there is none.
  * That is the key's expiry time, unless its object ends earlier (object.h). object_deadline_ms()

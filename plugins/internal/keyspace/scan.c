@@ -345,13 +345,25 @@ static loom_entry *search_key(const struct call *call)
     return search.found;
 }
 
+/* sample_key() returns a random entry of a physical database, or NULL if sampling found none. */
+static loom_entry *sample_key(struct partition *p, uint8_t db)
+{
+    for (int tries = 0; tries < 128; tries++) {
+        loom_entry *e;
+
+        if (key_table_sample(p->keys.of[db], random_next(&p->random), &e, 1) == 0) return NULL;
+        if (!entry_expired(e, p->now_ms)) return e;
+    }
+    return NULL;
+}
+
 static void reply_random_key(struct call *call)
 {
     loom_entry *e = NULL;
     struct partition *p;
 
     for (uint32_t i = 0; i < RANDOM_DRAWS && e == NULL && (p = draw_partition(call)) != NULL; i++)
-        e = partition_random(p, physical_db(call));
+        e = sample_key(p, physical_db(call));
     if (e == NULL) e = search_key(call);
     if (e != NULL) reply_bulk(call->reply, loom_entry_key(e), e->key_bytes);
     else reply_null(call->reply);
