@@ -102,12 +102,9 @@ static void on_blocked_timer(uv_timer_t *timer)
 static void leave_wait_queues(struct blocked *b)
 {
     for (uint32_t i = 0; i < b->n_waiters; i++) {
-        struct waiter *waiter = &b->waiters[i];
-
-        if (waiter->watch == NULL) continue;
-        partition_lock(waiter->partition, b->conn->loop->now_ms);
-        waiter_remove(waiter);
-        partition_unlock(waiter->partition);
+        partition_lock(b->waiters[i].partition, b->conn->loop->now_ms);
+        waiter_remove(&b->waiters[i]);
+        partition_unlock(b->waiters[i].partition);
     }
 }
 
@@ -163,21 +160,23 @@ static int join_wait_queues(struct blocked *b, const struct key_positions *posit
     const struct loom_wait *wait = &b->marker->wait;
     int rc = 0;
 
-    for (uint32_t i = 0; rc == 0 && i < b->n_waiters; i++) {
+    for (uint32_t i = 0; rc == 0 && i < positions->n; i++) {
         const struct loom_slice name = b->marker->argv[key_positions_at(positions, i)];
+        struct waiter *waiter = &b->waiters[b->n_waiters];
         struct store_key key;
 
-        b->waiters[i] = (struct waiter){.type = b->command->type,
-                                        .queue_id = wait->queue_id,
-                                        .wait_id = b->wait_id,
-                                        .on_removal = wait->wake_on_delete,
-                                        .wake = on_key_changed,
-                                        .owner = b};
+        *waiter = (struct waiter){.type = b->command->type,
+                                  .queue_id = wait->queue_id,
+                                  .wait_id = b->wait_id,
+                                  .on_removal = wait->wake_on_delete,
+                                  .wake = on_key_changed,
+                                  .owner = b};
         /* The lock comes first, so that no SWAPDB can make the key out of date. */
         partition_lock(store_partition_of_slot(store, store_slot(store, name, b->conn->session.db)),
                        loop->now_ms);
         store_key_make(store, name, b->conn->session.db, &key);
-        rc = waiter_add(&b->waiters[i], &key);
+        rc = waiter_add(waiter, &key);
+        b->n_waiters += waiter->watch != NULL; /* A repeated key needs no second waiter. */
         partition_unlock(key.partition);
     }
     return rc;
@@ -216,7 +215,6 @@ static int blocked_begin(struct conn *conn, struct blocking_marker *marker, uint
     b->marker = marker;
     b->command = command;
     b->wait_id = marker->wait.queue_id != 0 ? wait_id : 0;
-    b->n_waiters = positions.n;
     uv_update_time(&loop->uv);
     /* Add 1 ms, because the loop's clock is truncated to milliseconds and the timeout must never be
      * too short. */

@@ -148,6 +148,7 @@ struct partition_waiting {
     uint32_t n_keys[2];
     uint32_t n_proxies;
     struct proxy_list proxies;
+    struct index by_client; /* Hash table of the waiters and proxies, by key and client. */
 };
 
 /* These are the timers of a partition's objects with expiring elements (element_expiry.h). */

@@ -2,6 +2,7 @@
  * attached to its watch (watch.c). */
 #include "core/store/waiter.h"
 
+#include "core/base/hash.h"
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 #include "core/store/store_private.h"
@@ -13,15 +14,6 @@ void waiters_expect(struct store *store)
 }
 
 bool waiters_expected(const struct store *store) { return LOAD_RELAXED(store->had_waiters); }
-
-uint64_t waiters_count_keys(const struct store *store, bool on_removal)
-{
-    uint64_t n = 0;
-
-    for (uint32_t i = 0; i < store->n_partitions; i++)
-        n += LOAD_RELAXED(store->partitions[i].waiting.n_keys[on_removal]);
-    return n;
-}
 
 /* ---- signaling ------------------------------------------------------------------------------- */
 
@@ -134,17 +126,44 @@ static void waiter_dequeue(struct waiter *waiter)
     waiter_clear_signal(waiter);
 }
 
-/* The search runs from both ends, because the waiter is usually the first (being served) or the
- * last (just added). */
-static struct waiter *waiter_find(const struct watch *watch, uint64_t wait_id)
+/* A client is identified by its wait id, or by its owner if it has none. */
+static uint64_t waiter_hash(const struct watch *watch, uint64_t wait_id, const void *owner)
 {
-    for (struct waiter *first = watch->queues; first != NULL; first = first->next_queue)
-        for (struct waiter *a = first, *b = first->previous;; a = a->next, b = b->previous) {
-            if (a->wait_id == wait_id) return a;
-            if (b->wait_id == wait_id) return b;
-            if (a == b || a->next == b) break;
-        }
-    return NULL;
+    uint64_t id = wait_id != 0 ? wait_id : (uintptr_t)owner;
+
+    return hash_key(&id, sizeof id, 0, watch->first_hash);
+}
+
+static struct waiter *waiter_find(const struct store_key *key, uint64_t wait_id, const void *owner)
+{
+    const struct watch *watch = watch_find(key);
+    struct waiter *w = NULL;
+
+    if (watch != NULL)
+        w = (struct waiter *)index_chain(&key->partition->waiting.by_client,
+                                         waiter_hash(watch, wait_id, owner));
+    while (w && (w->watch != watch || w->wait_id != wait_id || (wait_id == 0 && w->owner != owner)))
+        w = (struct waiter *)w->node.next;
+    return w;
+}
+
+static int waiter_attach(struct waiter *waiter, const struct store_key *key)
+{
+    waiter->partition = key->partition;
+    if ((waiter->watch = partition_watch(key)) == NULL) return LOOM_E_NOMEM;
+    waiter->node.hash = waiter_hash(waiter->watch, waiter->wait_id, waiter->owner);
+    if (index_add(&key->partition->waiting.by_client, &waiter->node) == 0) return 0;
+    partition_unwatch(key->partition, waiter->watch);
+    waiter->watch = NULL;
+    return LOOM_E_NOMEM;
+}
+
+static void waiter_detach(struct waiter *waiter)
+{
+    waiter_dequeue(waiter);
+    index_remove(&waiter->partition->waiting.by_client, &waiter->node);
+    partition_unwatch(waiter->partition, waiter->watch);
+    waiter->watch = NULL;
 }
 
 /* ---- proxies --------------------------------------------------------------------------------- */
@@ -162,14 +181,7 @@ void proxies_set_grace(struct store *store, uint32_t ms)
     STORE_RELAXED(store->proxy_grace_ms, ms);
 }
 
-static struct waiter *find_wait_id(const struct store_key *key, uint64_t wait_id)
-{
-    const struct watch *watch = watch_find(key);
-
-    return watch != NULL ? waiter_find(watch, wait_id) : NULL;
-}
-
-static struct proxy *proxy_new(const struct store_key *key)
+static struct proxy *proxy_new(const struct waiter *like, const struct store_key *key)
 {
     struct partition *p = key->partition;
     uint64_t n =
@@ -178,11 +190,16 @@ static struct proxy *proxy_new(const struct store_key *key)
     bool under_limit = n < PROXIES_MAX && (n == 0 || mem_is_available(n * key->key.bytes));
     struct proxy *proxy = under_limit ? mem_zalloc(MEM_CONN, sizeof *proxy) : NULL;
 
-    if (proxy == NULL || (proxy->waiter.watch = partition_watch(key)) == NULL) {
+    if (proxy == NULL) return NULL;
+    proxy->waiter = (struct waiter){.type = like->type,
+                                    .queue_id = like->queue_id,
+                                    .wait_id = like->wait_id,
+                                    .on_removal = like->on_removal,
+                                    .has_position = true};
+    if (waiter_attach(&proxy->waiter, key) != 0) {
         mem_free(MEM_CONN, proxy);
         return NULL;
     }
-    proxy->waiter.partition = p;
     LIST_INSERT_HEAD(&p->waiting.proxies, proxy, of_partition);
     METRIC_ADD(p->waiting.n_proxies, 1);
     return proxy;
@@ -192,17 +209,16 @@ static void proxy_free(struct waiter *waiter)
 {
     struct proxy *proxy = (struct proxy *)(void *)waiter;
 
-    waiter_dequeue(waiter);
+    waiter_detach(waiter);
     LIST_REMOVE(proxy, of_partition);
     METRIC_ADD(waiter->partition->waiting.n_proxies, UINT32_MAX);
-    partition_unwatch(waiter->partition, waiter->watch);
     mem_free(MEM_CONN, proxy);
 }
 
 void proxy_add(const struct waiter *like, const struct store_key *key, uint64_t timeout_ms)
 {
-    struct waiter *w = find_wait_id(key, like->wait_id);
-    struct proxy *proxy = w == NULL ? proxy_new(key) : NULL;
+    struct waiter *w = waiter_find(key, like->wait_id, NULL);
+    struct proxy *proxy = w == NULL ? proxy_new(like, key) : NULL;
 
     /* The leader's reply arrived before the log entry was applied here. Requeue the waiter in log
      * order. */
@@ -215,11 +231,6 @@ void proxy_add(const struct waiter *like, const struct store_key *key, uint64_t 
     if (proxy == NULL) return;
     if (timeout_ms == 0 || timeout_ms > PROXY_LIFE_MS) timeout_ms = PROXY_LIFE_MS;
     w = &proxy->waiter;
-    w->type = like->type;
-    w->queue_id = like->queue_id;
-    w->wait_id = like->wait_id;
-    w->on_removal = like->on_removal;
-    w->has_position = true;
     w->until_ms =
         key->partition->now_ms + timeout_ms + LOAD_RELAXED(key->partition->store->proxy_grace_ms);
     waiter_enqueue(w);
@@ -227,14 +238,14 @@ void proxy_add(const struct waiter *like, const struct store_key *key, uint64_t 
 
 void proxy_clear_signal(const struct store_key *key, uint64_t wait_id)
 {
-    struct waiter *w = find_wait_id(key, wait_id);
+    struct waiter *w = waiter_find(key, wait_id, NULL);
 
     if (w != NULL && w->wake == NULL) waiter_clear_signal(w);
 }
 
 void proxy_remove(const struct store_key *key, uint64_t wait_id)
 {
-    struct waiter *w = find_wait_id(key, wait_id);
+    struct waiter *w = waiter_find(key, wait_id, NULL);
 
     if (w != NULL && w->wake == NULL) proxy_free(w);
 }
@@ -283,16 +294,12 @@ static void count_waiter(const struct waiter *waiter, int32_t step)
 
 int waiter_add(struct waiter *waiter, const struct store_key *key)
 {
-    struct watch *watch = partition_watch(key);
+    struct waiter *proxy = waiter_find(key, waiter->wait_id, waiter->owner);
 
-    if (watch == NULL) return LOOM_E_NOMEM;
-    struct waiter *proxy = waiter->wait_id != 0 ? waiter_find(watch, waiter->wait_id) : NULL;
-
-    waiter->partition = key->partition;
-    waiter->watch = watch;
+    if (proxy != NULL && proxy->owner == waiter->owner) return 0;
+    if (waiter_attach(waiter, key) != 0) return LOOM_E_NOMEM;
     waiter->signaled = false;
     count_waiter(waiter, 1);
-    /* A real waiter with the same id is found if the command lists a key twice. */
     if (proxy == NULL || proxy->wake != NULL) {
         waiter_enqueue(waiter);
         if (waiter->queue_link != NULL && waiter_is_due(waiter)) waiter_signal(waiter);
@@ -309,10 +316,8 @@ int waiter_add(struct waiter *waiter, const struct store_key *key)
 
 void waiter_remove(struct waiter *waiter)
 {
-    waiter_dequeue(waiter);
     count_waiter(waiter, -1);
-    partition_unwatch(waiter->partition, waiter->watch);
-    waiter->watch = NULL;
+    waiter_detach(waiter);
 }
 
 /* ---- the priority of blocked clients over other commands ------------------------------------- */

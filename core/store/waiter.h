@@ -19,7 +19,7 @@
  * depends on them.
  *
  * Thread: the caller holds the partition's lock.
- * Cost: a lookup by wait id is O(waiters of the key). */
+ * Cost: a lookup by wait id is O(1), and joining a queue is O(queues of the key). */
 #ifndef CORE_STORE_WAITER_H
 #define CORE_STORE_WAITER_H
 
@@ -31,6 +31,7 @@
 #define PROXIES_MAX 65536u    /* Maximum number of proxies per store, or per 16 partitions. */
 
 struct waiter {
+    struct index_node node; /* The store sets this member, which must be first. */
     /* The caller sets the following members. */
     /* The type to wait for. A value of another type counts as absent. */
     const struct loom_type *type;
@@ -60,7 +61,8 @@ struct waiter {
 
 /* waiter_add() puts the waiter in the position of the proxy with its wait id, or else at the end of
  * its queue. If it is first and the key already has a value of its type, it is signaled, because
- * the write may have happened since the command checked. It returns 0 or LOOM_E_NOMEM. */
+ * the write may have happened since the command checked. It returns 0 or LOOM_E_NOMEM. If the
+ * owner already waits for the key, nothing is added and waiter->watch stays NULL. */
 int waiter_add(struct waiter *waiter, const struct store_key *key);
 /* waiter_is_due() returns true if the current state of the key may let the waiter's command
  * complete. An expired entry counts as present. */
@@ -79,10 +81,6 @@ void waiter_remove(struct waiter *waiter);
  * waiters_expected() returns true if that has ever happened. Any thread may call them. */
 void waiters_expect(struct store *store);
 bool waiters_expected(const struct store *store);
-/* waiters_count_keys() returns the number of keys that clients of this node are blocked on. With
- * on_removal, it counts only keys with a client that also waits for the key's removal. Any thread
- * may call it. */
-uint64_t waiters_count_keys(const struct store *store, bool on_removal);
 
 /* ---- priority of blocked clients ------------------------------------------------------------- */
 

@@ -17,7 +17,6 @@
 #include "core/store/compact.h"
 #include "core/store/policy.h"
 #include "core/store/pool.h"
-#include "core/store/waiter.h"
 #include "plugins/internal/cluster/client_view_api.h"
 #include "plugins/internal/monitoring/info.h"
 #include "plugins/internal/monitoring/monitoring.h"
@@ -220,6 +219,17 @@ static void memory_statistics(struct statistics_reader *f)
 
 /* ---- clients and their commands -------------------------------------------------------------- */
 
+/* count_blocking_keys() returns the number of keys that clients of this node are blocked on. With
+ * on_removal, it counts only keys with a client that also waits for the key's removal. */
+static uint64_t count_blocking_keys(const struct store *store, bool on_removal)
+{
+    uint64_t n = 0;
+
+    for (uint32_t i = 0; i < store_n_partitions(store); i++)
+        n += LOAD_RELAXED(store_partition(store, i)->waiting.n_keys[on_removal]);
+    return n;
+}
+
 static void client_statistics(struct statistics_reader *f)
 {
     uint32_t n = LOAD_RELAXED(f->server->n_clients),
@@ -236,11 +246,11 @@ static void client_statistics(struct statistics_reader *f)
         f, "blocked_clients", info_totals(f->server).n_blocked,
         GAUGE("loomcache_blocked_clients", "Number of clients waiting in a blocking command."));
     STATISTIC(
-        f, "total_blocking_keys", f->describing ? 0 : waiters_count_keys(f->server->store, false),
+        f, "total_blocking_keys", f->describing ? 0 : count_blocking_keys(f->server->store, false),
         GAUGE("loomcache_blocking_keys", "Number of keys that blocked clients are waiting for."));
     STATISTIC(
         f, "total_blocking_keys_on_nokey",
-        f->describing ? 0 : waiters_count_keys(f->server->store, true),
+        f->describing ? 0 : count_blocking_keys(f->server->store, true),
         GAUGE("loomcache_blocking_keys_on_removal",
               "Number of keys with a blocked client that is unblocked if the key is deleted."));
     statistics_zeros(f, "clients_in_timeout_table");

@@ -2,6 +2,7 @@
  * its waiters. */
 #include <criterion/criterion.h>
 
+#include "core/base/clock.h"
 #include "core/store/waiter.h"
 #include "tests/kit/store_kit.h"
 
@@ -132,4 +133,27 @@ Test(waiter, a_turn_holds_others_up_for_a_while)
     cr_assert_eq(n_steps, 1);
     waiter_priority_leave(&other);
     cr_assert_eq(key.partition->waiting.n_prioritized, 0);
+}
+
+Test(waiter, a_client_waits_once_for_a_repeated_key)
+{
+    for (uint64_t ticket = 0; ticket <= TICKET(1, 1); ticket += TICKET(1, 1)) {
+        int n = 0;
+        struct waiter w = client(ticket, &n), again = w;
+
+        cr_assert(waiter_add(&w, &key) == 0 && waiter_add(&again, &key) == 0);
+        cr_assert(w.watch != NULL && again.watch == NULL);
+        waiter_remove(&w);
+    }
+}
+
+/* A search through the queue would take 10^9 steps. */
+Test(waiter, leaving_does_not_search_the_queue)
+{
+    for (int i = 1; i <= 2000; i++) apply_attempt(TICKET(2, i), 0);
+    uint64_t start_ns = clock_thread_ns();
+
+    for (int i = 0; i < 500000; i++) proxy_remove(&key, TICKET(2, 1000));
+    cr_assert_lt(clock_thread_ns() - start_ns, 1000000000);
+    cr_assert_eq(key.partition->waiting.n_proxies, 1999);
 }
