@@ -99,11 +99,11 @@ static void on_blocked_timer(uv_timer_t *timer)
 
 /* ---- wait queues of the keys ----------------------------------------------------------------- */
 
-static void leave_wait_queues(struct blocked *b)
+static void each_waiter_locked(struct blocked *b, void (*each)(struct waiter *waiter))
 {
     for (uint32_t i = 0; i < b->n_waiters; i++) {
         partition_lock(b->waiters[i].partition, b->conn->loop->now_ms);
-        waiter_remove(&b->waiters[i]);
+        each(&b->waiters[i]);
         partition_unlock(b->waiters[i].partition);
     }
 }
@@ -112,10 +112,8 @@ static void leave_wait_queues(struct blocked *b)
  * priority in place if the client has been woken again in the meantime. */
 static void rearm_waiters(struct blocked *b)
 {
-    struct loop *loop = b->conn->loop;
-
     for (uint32_t i = 0; i < b->n_waiters; i++) {
-        partition_lock(b->waiters[i].partition, loop->now_ms);
+        partition_lock(b->waiters[i].partition, b->conn->loop->now_ms);
         if (!suspend_is_woken(b->conn->requests, SUSPEND_KEYS)) waiter_clear_signal(&b->waiters[i]);
         partition_unlock(b->waiters[i].partition);
     }
@@ -244,7 +242,7 @@ void blocked_end(struct conn *conn)
     STORE_RELAXED(conn->active_ms, loop->now_ms);
     if (b->wait_id != 0)
         blocked_unwait(loop, b->wait_id, conn->session.db, b->marker->wait.argc, b->marker->argv);
-    leave_wait_queues(b);
+    each_waiter_locked(b, waiter_remove);
     set_blocked(conn, NULL); /* After this, no other thread can find or wake b. */
     suspend_end(conn->requests, SUSPEND_KEYS);
     uv_close((uv_handle_t *)&b->timer, on_blocked_closed);
@@ -375,6 +373,7 @@ bool blocked_step(struct conn *conn)
 
         if (is_suspended(conn->requests, SUSPEND_KEYS) || yields_on_other_key(b)) return false;
         suspend_begin(conn->requests, SUSPEND_KEYS); /* A change from now on is a new wake-up. */
+        each_waiter_locked(b, waiter_listen);
         b->state = BLOCKED_RUNNING;
         session->waiting = SESSION_CLEAR;
         session->reply_skip_next = b->silent && !session->reply_off;

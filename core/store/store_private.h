@@ -231,6 +231,8 @@ struct watch {
     uint64_t priority_ends_ms;
     uint32_t n_signaled, n_announced;
     uint32_t n_waiters[2]; /* Number of local waiters, indexed like partition_waiting.n_keys. */
+    /* Each bit is a types_kind() for which a write would wake no waiter that is not awake yet. */
+    uint32_t woken_kinds;
     uint32_t refs;
     uint16_t key_bytes;
     uint8_t db;
@@ -239,7 +241,7 @@ struct watch {
 
 /* waiters_wake() signals the first waiter of each matching queue after a write. `holds` is the type
  * of the key's new value, or NULL for a string or a removed key. */
-void waiters_wake(const struct watch *watch, const struct loom_type *holds);
+void waiters_wake(struct watch *watch, const struct loom_type *holds);
 /* proxies_sweep() removes the proxies that have timed out, and the proxies of clients that did not
  * respond to a signal in time. */
 void proxies_sweep(struct partition *p, uint64_t now_ms);

@@ -38,16 +38,23 @@ static void waiter_priority_step(struct partition *p, struct watch *watch)
     for (struct waiter *w = watch->yielding; w != NULL; w = w->next_queue) w->wake(w);
 }
 
+void waiter_listen(struct waiter *waiter) { waiter->watch->woken_kinds = 0; }
+
 void waiter_clear_signal(struct waiter *waiter)
 {
     if (!waiter->signaled) return;
+    waiter_listen(waiter);
     waiter->signaled = false;
     waiter->watch->n_signaled--;
     waiter_priority_step(waiter->partition, waiter->watch);
 }
 
-void waiters_wake(const struct watch *watch, const struct loom_type *holds)
+void waiters_wake(struct watch *watch, const struct loom_type *holds)
 {
+    uint32_t kind = watch->queues != NULL ? 1u << types_kind(holds) : 0;
+
+    if (watch->woken_kinds & kind) return;
+    watch->woken_kinds |= kind;
     for (struct waiter *first = watch->queues; first != NULL; first = first->next_queue)
         if (first->on_removal || (holds != NULL && first->type == holds)) waiter_signal(first);
 }
@@ -79,6 +86,7 @@ bool waiter_is_behind(const struct waiter *waiter)
 
 static void queue_link_first(struct waiter *first, struct waiter **link, struct waiter *next_queue)
 {
+    waiter_listen(first);
     *link = first;
     first->queue_link = link;
     first->next_queue = next_queue;

@@ -70,6 +70,9 @@ bool waiter_is_due(const struct waiter *waiter);
 /* waiter_is_behind() returns true if another client is first in the waiter's queue and has been
  * signaled. */
 bool waiter_is_behind(const struct waiter *waiter);
+/* waiter_listen() must be called before a waiter's command runs again. Until then, a waiter that
+ * has been woken may not be woken by further writes, so that they need not walk the queues. */
+void waiter_listen(struct waiter *waiter);
 /* waiter_clear_signal() clears the signal after the waiter's command has run again and found
  * nothing. */
 void waiter_clear_signal(struct waiter *waiter);

@@ -304,3 +304,25 @@ def test_patterns_and_other_commands(scene, mode):
             sweep.timeout = None  # CONFIG RESET may have changed it.
             sweep.prepare([["FLUSHALL"], ["CONFIG", "SET", "notify-keyspace-events", ""], ["ACL", "DELUSER", "u"]])
     sweep.finish()
+
+
+@pytest.mark.elections("2s")
+@modes.on(modes.in_memory, slow=[modes.replicated])
+def test_blocked_clients_that_repeat_a_key(scene, mode):
+    sweep = Sweep(mode, scene)
+    for blocked, text in (("XREAD BLOCK 0 STREAMS <k> <0>", "MSET <k v>"), ("BLPOP <l> 0", "BLPOP <l> 0.01")):
+        wires = [node.wire() for node in sweep.nodes]
+        sweep.set_timeout(0)
+        for wire in wires:
+            wire.send(command(*call_of(blocked)))
+        for node in sweep.nodes:
+            with node.wire() as wire:
+                until(lambda: b"total_blocking_keys:1\r" in wire.ask("INFO", "clients"), "the client to block")
+        with sweep.nodes[0].wire() as wire:
+            sweep.run(wire, call_of(text), text)
+        for wire in wires:
+            wire.close()
+        for node in sweep.nodes:
+            with node.wire() as wire:
+                until(lambda: b"blocked_clients:0\r" in wire.ask("INFO", "clients"), "the client to leave")
+    sweep.finish()

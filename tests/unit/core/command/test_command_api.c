@@ -406,11 +406,17 @@ Test(command_api, only_the_first_of_a_line_is_woken, .init = open_plain, .fini =
     store_key_make(f.store, slice_of("k", 1), 0, &key);
     for (size_t i = 0; i < 4; i++) cr_assert_eq(waiter_add(&all[i], &key), 0);
     expect_woken("r"); /* the key may have gone since it looked */
-    FIXTURE_STEPS(&f, {"SET k v", OK}, {"DEL k", INT("1")}, {"ADD other x", OK});
+    FIXTURE_STEPS(&f, {"SET k v", OK});
+    waiter_listen(&all[3]);
+    FIXTURE_STEPS(&f, {"DEL k", INT("1")}, {"ADD other x", OK});
     expect_woken("rr");
     waiter_remove(&all[3]);
-    FIXTURE_STEPS(&f, {"ADD k abcde", OK}, {"ADD k f", OK});
+    FIXTURE_STEPS(&f, {"ADD k abcde", OK});
+    waiter_listen(&all[0]);
+    FIXTURE_STEPS(&f, {"ADD k f", OK});
     expect_woken("aa");
+    FIXTURE_STEPS(&f, {"ADD k g", OK}, {"DEL k", INT("1")}, {"ADD k abcde", OK});
+    expect_woken(""); /* Its command has yet to run, and will see these writes. */
     waiter_remove(&all[0]);
     expect_woken("b");
     FIXTURE_STEPS(&f, {"DEL k", INT("1")});

@@ -157,3 +157,25 @@ Test(waiter, leaving_does_not_search_the_queue)
     cr_assert_lt(clock_thread_ns() - start_ns, 1000000000);
     cr_assert_eq(key.partition->waiting.n_proxies, 1999);
 }
+
+/* Walking the queues for each write would take 10^9 steps. Every other waiter cannot be served by a string. */
+Test(waiter, repeated_writes_do_not_walk_the_queues)
+{
+    static struct waiter all[10000];
+    static int n_wakes[10000];
+
+    for (int i = 0; i < 10000; i++) {
+        all[i] = (struct waiter){.on_removal = i % 2, .wake = count_wake, .owner = &n_wakes[i]};
+        cr_assert_eq(waiter_add(&all[i], &key), 0);
+        n_wakes[i] = 0;
+    }
+    uint64_t start_ns = clock_thread_ns();
+
+    for (int i = 0; i < 100000; i++) change();
+    cr_assert_lt(clock_thread_ns() - start_ns, 1000000000);
+    cr_assert(n_wakes[0] == 0 && n_wakes[1] == 1);
+    waiter_listen(&all[1]);
+    change();
+    cr_assert(n_wakes[0] == 0 && n_wakes[1] == 2);
+    for (int i = 0; i < 10000; i++) waiter_remove(&all[i]);
+}
