@@ -8,6 +8,7 @@
 #include "core/base/hash.h"
 #include "core/base/mem.h"
 #include "core/base/metric.h"
+#include "core/base/random.h"
 #include "core/command/script_host.h"
 #include "core/store/effects.h"
 #include "core/store/logged.h"
@@ -61,15 +62,15 @@ static struct metadata_item *item_new(unsigned kind, struct loom_slice name, str
 
 /* ---- chains and queues ----------------------------------------------------------------------- */
 
-static size_t metadata_chain(struct loom_slice name)
+static size_t metadata_chain(const struct metadata *c, struct loom_slice name)
 {
-    return hash_key(name.data, name.len, 0, 0) % METADATA_CHAINS;
+    return hash_key(name.data, name.len, 0, c->seed) % METADATA_CHAINS;
 }
 
 struct metadata_item *metadata_find(const struct metadata *c, enum metadata_kind kind,
                                     struct loom_slice name)
 {
-    for (struct metadata_item *at = c->chains[metadata_chain(name)]; at != NULL; at = at->chain)
+    for (struct metadata_item *at = c->chains[metadata_chain(c, name)]; at != NULL; at = at->chain)
         if ((kind_is_script(kind) ? kind_is_script(at->kind) : at->kind == kind) &&
             slice_equal(at->name, name))
             return at;
@@ -141,7 +142,8 @@ static void metadata_record(struct metadata *c, const struct metadata_item *item
 
 static void metadata_link(struct metadata *c, struct metadata_item *item)
 {
-    struct metadata_item **chain = &c->chains[metadata_chain(item->name)];
+    while (c->seed == 0) random_entropy(&c->seed, sizeof c->seed);
+    struct metadata_item **chain = &c->chains[metadata_chain(c, item->name)];
 
     metadata_record(c, item, true);
     item->chain = *chain;
@@ -154,7 +156,7 @@ static void metadata_link(struct metadata *c, struct metadata_item *item)
 
 static void metadata_unlink(struct metadata *c, const struct metadata_item *item)
 {
-    struct metadata_item **at = &c->chains[metadata_chain(item->name)];
+    struct metadata_item **at = &c->chains[metadata_chain(c, item->name)];
 
     metadata_record(c, item, false);
     while (*at != item) at = &(*at)->chain;

@@ -76,6 +76,9 @@ struct metadata {
     uint16_t slot;
     struct metadata_item *users; /* The ACL users, or NULL. The item's name is its version. */
     uint64_t n_evicted; /* Number of scripts that this node evicted. It is not replicated. */
+    /* The seed of the chains is random, so that a client cannot choose names that collide. It is 0
+     * until the first item is added. No result depends on the order within the chains. */
+    uint64_t seed;
     struct metadata_item *chains[METADATA_CHAINS];
 };
 

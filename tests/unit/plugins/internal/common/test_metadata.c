@@ -1,8 +1,10 @@
 /* This file tests the replicated metadata: its limits, its order and its round trip through a snapshot. */
 #include <criterion/criterion.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/hash.h"
 #include "plugins/internal/common/metadata.h"
 
 static struct metadata one, other;
@@ -57,4 +59,18 @@ Test(catalog, a_copy_outlives_changes_and_is_loaded_in_order)
     cr_expect(slice_is(other.queues[METADATA_EVAL].oldest->name, "b"));
     cr_expect(slice_is(metadata_find(&other, METADATA_FUNCTION, word("f"))->library->body, "3"));
     metadata_clear(&other);
+}
+
+Test(catalog, names_that_collide_without_a_seed_are_spread)
+{
+    unsigned n_used = 0;
+    char name[16];
+
+    cr_assert_eq(metadata_add(&one, METADATA_LIBRARY, word("l"), word("")), 0);
+    for (unsigned i = 0; one.n[METADATA_FUNCTION] < 200; i++)
+        if (hash_key(name, (size_t)sprintf(name, "f%u", i), 0, 0) % METADATA_CHAINS == 0)
+            cr_assert_eq(metadata_add(&one, METADATA_FUNCTION, word(name), word("")), 0);
+    for (unsigned i = 0; i < METADATA_CHAINS; i++) n_used += one.chains[i] != NULL;
+    cr_expect_gt(n_used, 100);
+    metadata_clear(&one);
 }
