@@ -11,7 +11,9 @@
 enum { TOKEN_AFTER_STAR = 1 << 0, TOKEN_LITERAL = 1 << 1 };
 
 #define MATCH_WORK_BYTES 64u
-#define CHARGE_AT_BYTES 65536u /* Smaller amounts of work are added up first. */
+#define CHARGE_AT_BYTES 65536u    /* Smaller amounts of work are added up first. */
+#define BACKTRACK_STEPS_MAX 4096u /* They take about as long as compiling a long pattern. */
+#define STEP_WORK_BYTES 4u
 
 struct glob {
     /* n_words is the length of a bit mask that has one bit per token. */
@@ -263,30 +265,34 @@ bool glob_match(struct glob *glob, struct loom_slice text)
 
 /* glob_step() returns the position after the token at `at` if that token matches byte, and
  * otherwise NULL. */
-static const char *glob_step(const char *at, const char *end, char byte)
+static const char *glob_step(const char *at, const char *end, char byte, size_t *n_steps)
 {
     if (*at == '[') {
         struct byte_set set = {{0}};
         unsigned c = (unsigned char)byte;
+        const char *next = glob_read_class(at + 1, end, false, &set);
 
-        at = glob_read_class(at + 1, end, false, &set);
-        return set.words[c / 64] >> c % 64 & 1 ? at : NULL;
+        *n_steps += (size_t)(next - at);
+        return set.words[c / 64] >> c % 64 & 1 ? next : NULL;
     }
     if (*at == '?') return at + 1;
     if (*at == '\\' && end - at >= 2) at++;
     return *at == byte ? at + 1 : NULL;
 }
 
-bool glob_match_once(struct loom_slice pattern, struct loom_slice text)
+/* glob_backtrack() needs no preparation, but its worst case is the product of the two lengths. So
+ * it adds its steps to *n_steps, and gives up when they exceed BACKTRACK_STEPS_MAX. */
+static bool glob_backtrack(struct loom_slice pattern, struct loom_slice text, size_t *n_steps)
 {
     const char *at = pattern.data, *end = at + pattern.len, *after_star = NULL;
 
     for (size_t i = 0, from = 0; i < text.len;) {
+        if (++*n_steps > BACKTRACK_STEPS_MAX) return false;
         if (at < end && *at == '*') {
             after_star = ++at;
             from = i;
             if (at == end) return true;
-        } else if (at < end && (at = glob_step(at, end, text.data[i])) != NULL) {
+        } else if (at < end && (at = glob_step(at, end, text.data[i], n_steps)) != NULL) {
             i++;
         } else if (after_star != NULL) {
             at = after_star;
@@ -295,6 +301,35 @@ bool glob_match_once(struct loom_slice pattern, struct loom_slice text)
             return false;
         }
     }
-    while (at < end && *at == '*') at++;
+    for (; at < end && *at == '*'; at++) ++*n_steps;
     return at == end;
+}
+
+/* It is not inlined, so that only the rare calls pay for its 37 KiB of stack. */
+__attribute__((noinline)) static bool glob_match_on_stack(struct loom_slice pattern,
+                                                          struct loom_slice text,
+                                                          bool (*charge)(void *arg, uint64_t bytes),
+                                                          void *arg)
+{
+    uint64_t space[(sizeof(struct glob) + 2 * GLOB_ONCE_MAX) / 8 + 257 * (GLOB_ONCE_MAX / 64 + 2)];
+    size_t bytes = glob_bytes(pattern, text.len);
+
+    if (bytes > sizeof space) return false;
+    struct glob *glob = glob_compile_into(memset(space, 0, bytes), pattern, text.len, false);
+
+    glob_set_charge(glob, charge, arg);
+    bool is_match = glob_match(glob, text);
+
+    return (charge == NULL || !charge(arg, bytes + glob->uncharged_bytes)) && is_match;
+}
+
+bool glob_match_once(struct loom_slice pattern, struct loom_slice text,
+                     bool (*charge)(void *arg, uint64_t bytes), void *arg)
+{
+    size_t n_steps = 0;
+    bool is_match = glob_backtrack(pattern, text, &n_steps);
+
+    if (charge != NULL && charge(arg, (n_steps + 1) * STEP_WORK_BYTES)) return false;
+    return is_match ||
+           (n_steps > BACKTRACK_STEPS_MAX && glob_match_on_stack(pattern, text, charge, arg));
 }

@@ -32,9 +32,12 @@ uint64_t glob_cost(const struct glob *glob, size_t text_bytes);
  * returns false at once. Only one thread at a time may use a glob, because it holds the search
  * state. */
 bool glob_match(struct glob *glob, struct loom_slice text);
-/* glob_match_once() matches without compiling or allocating. Its worst case is the product of the
- * two lengths, so use it only for short patterns that do not come from a client. */
-bool glob_match_once(struct loom_slice pattern, struct loom_slice text);
+/* glob_match_once() matches a pattern of at most GLOB_ONCE_MAX bytes without allocating. It costs
+ * no more than compiling and matching, and much less in the usual cases. `charge` is as in
+ * glob_set_charge(), but is called for small amounts too. */
+#define GLOB_ONCE_MAX 1024u
+bool glob_match_once(struct loom_slice pattern, struct loom_slice text,
+                     bool (*charge)(void *arg, uint64_t bytes), void *arg);
 void glob_free(struct glob *glob); /* glob may be NULL. */
 
 #endif

@@ -40,7 +40,8 @@ static void check_command(const struct user *user, struct loom_slice rules, stru
     if (argc > 1) {
         struct glob *glob = glob_compile(argv[argc - 2], INPUT_MAX, false);
 
-        ASSERT(glob_match(glob, argv[argc - 1]) == glob_match_once(argv[argc - 2], argv[argc - 1]));
+        ASSERT(argv[argc - 2].len > GLOB_ONCE_MAX ||
+               glob_match(glob, argv[argc - 1]) == glob_match_once(argv[argc - 2], argv[argc - 1], NULL, NULL));
         glob_free(glob);
     }
     const struct command *def = argc > 0 ? command_resolve(argc, argv) : NULL;

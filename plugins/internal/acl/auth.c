@@ -178,6 +178,7 @@ static void record_refusal(const struct call *call, const struct refusal *refusa
                                                  [REFUSED_PATTERN] = DENIED_KEY,
                                                  [REFUSED_CHANNEL] = DENIED_CHANNEL};
 
+    if (refusal->kind == REFUSED_TIMEOUT) return; /* No rule has denied the command. */
     record_denial(call, (struct denial){reasons[refusal->kind], context, refusal->object,
                                         .user = call->session->permissions->name});
 }
@@ -331,6 +332,16 @@ static int refuse_queued(struct transaction *t, struct queued *q, const char *er
     return 0;
 }
 
+static enum execute_action refuse_by_rules(struct call *call, const struct refusal *refusal)
+{
+    bool is_denied = refusal->kind != REFUSED_PATTERN && refusal->kind != REFUSED_TIMEOUT;
+    char text[REFUSAL_TEXT_BYTES], error[ERROR_BYTES];
+
+    snprintf(error, sizeof error, "%s %s", is_denied ? "NOPERM" : "ERR",
+             refusal_text(refusal, call->session->permissions, false, text));
+    return auth_refuse(call, error);
+}
+
 /* authorize_queued() checks the queued commands again at EXEC, because the permissions may have
  * changed since they were queued. */
 static enum execute_action authorize_queued(struct call *call)
@@ -344,15 +355,17 @@ static enum execute_action authorize_queued(struct call *call)
     struct transaction *t = call->session->transaction;
     uint8_t db = call->session->db;
     char error[ERROR_BYTES];
+    struct permissions_timer timer = {0};
     struct refusal refusal;
 
     for (struct queued *q = t->first; q != NULL && !t->aborted; q = q->next) {
         if (q->has_reply) continue;
-        if (permissions_allow(call->session->permissions, q->command, q->argc, q->argv, db,
-                              &refusal)) {
+        if (permissions_allow_timed(call->session->permissions, q->command, q->argc, q->argv, db,
+                                    &timer, &refusal)) {
             db = command_db_after(q->command, q->argv, db);
             continue;
         }
+        if (refusal.kind == REFUSED_TIMEOUT) return refuse_by_rules(call, &refusal);
         record_refusal(call, &refusal, "multi");
         snprintf(error, sizeof error,
                  "NOPERM ACLs rules changed between the moment the transaction was accumulated and "
@@ -368,7 +381,6 @@ static enum execute_action authorize_permissions(struct call *call)
     struct session *session = call->session;
     struct transaction *t = session_in_multi(session) ? session->transaction : NULL;
     uint8_t db = t != NULL && t->selected != 0 ? (uint8_t)(t->selected - 1) : session->db;
-    char text[REFUSAL_TEXT_BYTES], error[ERROR_BYTES];
     struct refusal refusal;
 
     if (permissions_allow(session->permissions, call->command, call->argc, call->argv, db,
@@ -378,9 +390,7 @@ static enum execute_action authorize_permissions(struct call *call)
     }
     if (auth_hold_if_pending(call)) return EXECUTE_HOLD;
     record_refusal(call, &refusal, t != NULL ? "multi" : "toplevel");
-    snprintf(error, sizeof error, "%s %s", refusal.kind == REFUSED_PATTERN ? "ERR" : "NOPERM",
-             refusal_text(&refusal, session->permissions, false, text));
-    return auth_refuse(call, error);
+    return refuse_by_rules(call, &refusal);
 }
 
 /* refuse_unauthenticated() replies NOAUTH and marks the connection as unauthenticated, because its

@@ -141,6 +141,8 @@ static void run_dryrun(struct call *call)
         call_error(call, "wrong number of arguments for '%s' command", def->name);
     else if (permissions_allow(user->permissions, def, argc, argv, call->session->db, &refusal))
         reply_ok(call->reply);
+    else if (refusal.kind == REFUSED_TIMEOUT)
+        call_error(call, "%s", refusal_text(&refusal, user->permissions, true, text));
     else reply_text(call->reply, refusal_text(&refusal, user->permissions, true, text));
     user_drop(user);
 }

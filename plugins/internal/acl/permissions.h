@@ -12,7 +12,8 @@
  *
  * Thread: permissions from permissions_parse() are immutable, and any thread may use, hold and drop
  * them.
- * Cost: a check needs one memory load for the command, and one match per key and pattern. */
+ * Cost: a check needs one memory load for the command, and one match per key and pattern. A match
+ * is linear in the length of the key, and a check gives up after server.command_timeout. */
 #ifndef PLUGINS_INTERNAL_ACL_PERMISSIONS_H
 #define PLUGINS_INTERNAL_ACL_PERMISSIONS_H
 
@@ -91,7 +92,8 @@ enum refusal_kind {
     REFUSED_COMMAND,
     REFUSED_KEY,
     REFUSED_PATTERN, /* SORT uses a BY or GET pattern, and the user may not read all keys. */
-    REFUSED_CHANNEL
+    REFUSED_CHANNEL,
+    REFUSED_TIMEOUT /* The check took longer than server.command_timeout, and decided nothing. */
 };
 struct refusal {
     enum refusal_kind kind;
@@ -105,6 +107,15 @@ struct refusal {
 bool permissions_allow(const struct permissions *permissions, const struct command *def,
                        uint32_t argc, const struct loom_slice *argv, uint8_t db,
                        struct refusal *ret);
+/* A command is checked before its unit begins (unit.h), so the check has a timer of its own.
+ * permissions_allow_timed() lets several checks share one, which must be zeroed at first. */
+struct permissions_timer {
+    uint64_t work_bytes, since_ms;
+    bool is_over;
+};
+bool permissions_allow_timed(const struct permissions *permissions, const struct command *def,
+                             uint32_t argc, const struct loom_slice *argv, uint8_t db,
+                             struct permissions_timer *timer, struct refusal *ret);
 /* permissions_allow_channel() returns true if any selector allows the channel. A subscription
  * pattern must be identical to one of the user's channel patterns. */
 bool permissions_allow_channel(const struct permissions *permissions, struct loom_slice name,

@@ -4,9 +4,13 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/base/clock.h"
 #include "core/base/metric.h"
+#include "core/command/unit.h"
 #include "plugins/common/glob.h"
 #include "plugins/internal/common/command_properties.h"
+
+_Static_assert(PERMISSIONS_WORD_MAX <= GLOB_ONCE_MAX, "A pattern must fit glob_match_once().");
 
 enum { RESULT_UNKNOWN, RESULT_ALLOWED, RESULT_REFUSED };
 
@@ -16,6 +20,7 @@ struct access_query {
     uint32_t argc;
     const struct loom_slice *argv;
     uint8_t db;
+    struct permissions_timer *timer;
 };
 
 static bool refuse_argument(const struct access_query *query, enum refusal_kind kind,
@@ -133,12 +138,33 @@ static bool selector_allows_dbs(const struct selector *s, const struct access_qu
 
 /* ---- keys and channels ----------------------------------------------------------------------- */
 
-static bool selector_allows_key(const void *selector, struct loom_slice key, unsigned needs)
+/* The time counts from the first poll, so that an ordinary check does not read the clock. */
+static bool timer_charge(void *arg, uint64_t bytes)
 {
-    const struct permissions_list *keys = &((const struct selector *)selector)->keys;
+    struct permissions_timer *timer = arg;
 
-    for (uint32_t i = 0; i < keys->n; i++)
-        if ((keys->all[i].needs & needs) == needs && glob_match_once(keys->all[i].text, key))
+    if ((timer->work_bytes += bytes) < UNIT_POLL_BYTES) return timer->is_over;
+    uint64_t now_ms = clock_boot_ms(), timeout_ms = LOAD_RELAXED(unit_limits.timeout_ms);
+
+    timer->work_bytes = 0;
+    if (timer->since_ms == 0) timer->since_ms = now_ms;
+    timer->is_over |= timeout_ms != 0 && now_ms - timer->since_ms >= timeout_ms;
+    return timer->is_over;
+}
+
+struct key_check {
+    const struct permissions_list *keys;
+    struct permissions_timer *timer;
+};
+
+static bool selector_allows_key(const void *arg, struct loom_slice key, unsigned needs)
+{
+    const struct key_check *check = arg;
+    const struct permissions_list *keys = check->keys;
+
+    for (uint32_t i = 0; i < keys->n && !timer_charge(check->timer, 1); i++)
+        if ((keys->all[i].needs & needs) == needs &&
+            glob_match_once(keys->all[i].text, key, timer_charge, check->timer))
             return true;
     return false;
 }
@@ -157,21 +183,25 @@ static bool selector_allows_keys(const struct selector *s, const struct access_q
     /* The key of such a command stands for another key, which may be any. */
     if (query->def->shape == SHAPE_ALL_DBS && query->def->first_key != 0)
         return refuse_argument(query, REFUSED_KEY, (uint32_t)query->def->first_key, ret);
-    uint32_t at =
-        category_refused_key(query->def, query->argc, query->argv, selector_allows_key, s);
+    uint32_t at = category_refused_key(query->def, query->argc, query->argv, selector_allows_key,
+                                       &(struct key_check){&s->keys, query->timer});
 
     if (at != 0) return refuse_argument(query, REFUSED_KEY, at, ret);
     at = category_key_pattern(query->def, query->argc, query->argv);
     return at == 0 || selector_reads_all(s) || refuse_argument(query, REFUSED_PATTERN, at, ret);
 }
 
+/* If timer is NULL, the check runs to its end. */
 static bool selector_allows_channel(const struct selector *s, struct loom_slice name,
-                                    bool is_pattern)
+                                    bool is_pattern, struct permissions_timer *timer)
 {
     for (uint32_t i = 0; i < s->channels.n; i++) {
         struct loom_slice allowed = s->channels.all[i].text;
 
-        if (is_pattern ? slice_equal(allowed, name) : glob_match_once(allowed, name)) return true;
+        if (timer != NULL && timer_charge(timer, 1 + allowed.len / 8)) return false;
+        if (is_pattern ? slice_equal(allowed, name)
+                       : glob_match_once(allowed, name, timer != NULL ? timer_charge : NULL, timer))
+            return true;
     }
     return s->all_channels;
 }
@@ -184,7 +214,8 @@ static bool selector_allows_channels(const struct selector *s, const struct acce
     uint32_t end = all ? query->argc : shape == SHAPE_CHANNEL ? 2 : 0;
 
     for (uint32_t i = 1; i < end; i++)
-        if (!selector_allows_channel(s, query->argv[i], shape == SHAPE_CHANNEL_PATTERNS))
+        if (!selector_allows_channel(s, query->argv[i], shape == SHAPE_CHANNEL_PATTERNS,
+                                     query->timer))
             return refuse_argument(query, REFUSED_CHANNEL, i, ret);
     return true;
 }
@@ -199,7 +230,7 @@ static bool selector_allows(struct selector *s, const struct access_query *query
     if (query->def->shape != SHAPE_WRAPPER)
         return selector_allows_keys(s, query, ret) && selector_allows_channels(s, query, ret);
     const struct access_query wrapped = {command_resolve(query->argc - 2, query->argv + 2),
-                                         query->argc - 2, query->argv + 2, query->db};
+                                         query->argc - 2, query->argv + 2, query->db, query->timer};
 
     /* An unknown wrapped command or a nested LOOM.ONCE is never executed, so it needs no check. */
     return wrapped.def == NULL || wrapped.def == query->def || selector_allows(s, &wrapped, ret);
@@ -209,12 +240,21 @@ bool permissions_allow(const struct permissions *permissions, const struct comma
                        uint32_t argc, const struct loom_slice *argv, uint8_t db,
                        struct refusal *ret)
 {
-    struct access_query query = {def, argc, argv, db};
+    return permissions_allow_timed(permissions, def, argc, argv, db, &(struct permissions_timer){0},
+                                   ret);
+}
+
+bool permissions_allow_timed(const struct permissions *permissions, const struct command *def,
+                             uint32_t argc, const struct loom_slice *argv, uint8_t db,
+                             struct permissions_timer *timer, struct refusal *ret)
+{
+    struct access_query query = {def, argc, argv, db, timer};
     struct refusal refusal;
 
     if (def->flags & COMMAND_NO_AUTH) return true;
     for (uint32_t i = 0; i < permissions->n_selectors; i++) {
         if (selector_allows(&permissions->selectors[i], &query, &refusal)) return true;
+        if (timer->is_over) return refuse_argument(&query, REFUSED_TIMEOUT, 0, ret);
         if (i == 0 || refusal.kind > ret->kind ||
             (refusal.kind == ret->kind && refusal.argument > ret->argument))
             *ret = refusal;
@@ -226,7 +266,8 @@ bool permissions_allow_channel(const struct permissions *permissions, struct loo
                                bool is_pattern)
 {
     for (uint32_t i = 0; i < permissions->n_selectors; i++)
-        if (selector_allows_channel(&permissions->selectors[i], name, is_pattern)) return true;
+        if (selector_allows_channel(&permissions->selectors[i], name, is_pattern, NULL))
+            return true;
     return false;
 }
 
@@ -252,7 +293,7 @@ static bool selector_allows_a_reader(struct selector *s, struct loom_slice name,
     for (size_t i = 0; i < command_count(); i++) {
         const struct command *def = command_at(i);
         const struct loom_slice argv[] = {slice_of_text(def->name), name};
-        const struct access_query query = {def, is_prefix ? 1 : 2, argv, 0};
+        const struct access_query query = {def, is_prefix ? 1 : 2, argv, 0, NULL};
 
         if (category_reveals_value(def) && selector_allows_command(s, &query)) return true;
     }
@@ -266,7 +307,7 @@ static bool selector_allows_reading(const struct selector *s, struct loom_slice 
         const struct permissions_rule *rule = &s->keys.all[i];
 
         if ((rule->needs & KEY_READ) && (!is_prefix || ends_with_star(rule->text)) &&
-            glob_match_once(rule->text, name))
+            glob_match_once(rule->text, name, NULL, NULL))
             return true;
     }
     return s->all_keys;
@@ -302,7 +343,7 @@ bool permissions_allow_all(const struct permissions *permissions)
 const char *refusal_text(const struct refusal *refusal, const struct permissions *permissions,
                          bool is_verbose, char ret[REFUSAL_TEXT_BYTES])
 {
-    static const char *const forms[][3] = {
+    static const char *const forms[REFUSED_TIMEOUT + 1][3] = {
         [REFUSED_DATABASE] = {"access database ", "", "database"},
         [REFUSED_COMMAND] = {"run the '", "' command", NULL},
         [REFUSED_KEY] = {"access the '", "' key", "a key"},
@@ -310,7 +351,11 @@ const char *refusal_text(const struct refusal *refusal, const struct permissions
     const char *const *form = forms[refusal->kind];
     struct loom_slice user = permissions->name, object = refusal->object;
 
-    if (refusal->kind == REFUSED_PATTERN)
+    if (refusal->kind == REFUSED_TIMEOUT)
+        snprintf(
+            ret, REFUSAL_TEXT_BYTES,
+            "command timed out and had no effect: checking its permissions took longer than server.command_timeout");
+    else if (refusal->kind == REFUSED_PATTERN)
         snprintf(ret, REFUSAL_TEXT_BYTES,
                  "%s option of SORT denied due to insufficient ACL permissions.",
                  slice_is(object, "by") ? "BY" : "GET");

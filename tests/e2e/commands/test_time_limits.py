@@ -23,6 +23,7 @@ CPU_S_MAX = 1  # This includes reading the request, and the rollback.
 REPEATS, N_ELEMENTS, HUGE = 50_000, 20_000, 2 ** 62
 TAG = "{t}"
 WORDS = {"$long": b"a" * 2_000_000, "$name": b"a" * 65_000, "$huge": b"%d" % HUGE,
+         "$rule": b"a" * 1000 + b"b", "$part": b"a" * 250,  # An ACL rule may have 1 KiB, and a user 64 KiB.
          "$pattern": b"*" + b"?" * 30_000 + b"b*"}  # It takes 50 ms to find that this does not match $name.
 
 # In a call, <words> are repeated REPEATS times, and <<words>> 200 times. $i is the number of the repetition. The last
@@ -63,7 +64,11 @@ ACL SETUSER u <&c$i>
 ACL SETUSER u <>$i>
 ACL SETUSER u <+@all -get>
 ACL SETUSER u <(~$i)>
-ACL SETUSER u reset +@all ~*$name?b; ACL DRYRUN u MGET <<$name$name>>
+ACL SETUSER u reset +@all ~*$rule; ACL DRYRUN u GET $long
+ACL SETUSER u reset +@all &*$rule*; ACL DRYRUN u PUBLISH $long v
+ACL SETUSER u reset +@all ~*?$rule* ~a*; ACL DRYRUN u MGET <<$name>>
+ACL SETUSER u reset +@all <<~*?$part$i*>> ~a*; ACL DRYRUN u MGET <<$name>>
+ACL SETUSER u reset +@all <<&*?$part$i*>> &a*; ACL DRYRUN u SUBSCRIBE <<$name>>
 SUBSCRIBE <<$name$i>>; PUBSUB CHANNELS $pattern
 SSUBSCRIBE <<{t}$name$i>>; PUBSUB SHARDCHANNELS $pattern
 PSUBSCRIBE <<$pattern$i*>>; PUBLISH $name v
@@ -83,7 +88,7 @@ NOT_SWEPT = {
 
 
 def word_of(text):
-    return b"".join(WORDS.get(part) or part.encode() for part in re.split(r"(\$(?:long|name|huge|pattern))", text))
+    return b"".join(WORDS.get(part) or part.encode() for part in re.split(r"(\$(?:long|name|huge|pattern|rule|part))", text))
 
 
 @functools.lru_cache(8)
@@ -326,3 +331,16 @@ def test_blocked_clients_that_repeat_a_key(scene, mode):
             with node.wire() as wire:
                 until(lambda: b"blocked_clients:0\r" in wire.ask("INFO", "clients"), "the client to leave")
     sweep.finish()
+
+
+def test_a_slow_check_of_permissions_times_out(scene):
+    node = scene.node()
+    admin, wire, keys = node.wire(), node.wire(), call_of("<<$name>>")[:20]
+    assert admin.ask(*call_of("ACL SETUSER u on nopass +@all <<~*?$part$i*>> ~a*")) == "OK"
+    assert wire.ask("AUTH", "u", "any") == "OK" and wire.ask("MULTI") == "OK"
+    assert wire.ask("SET", keys[0], 1) == wire.ask("GET", keys[0]) == "QUEUED"
+    assert admin.ask("CONFIG", "SET", "server.command_timeout", "1ms") == "OK"
+    assert "timed out and had no effect" in str(wire.ask("EXEC"))
+    assert "ERR command timed out and had no effect" in str(wire.ask("MGET", *keys))
+    assert admin.ask("CONFIG", "SET", "server.command_timeout", 0) == "OK"
+    assert wire.ask("GET", keys[0]) is None and admin.ask("ACL", "LOG") == []

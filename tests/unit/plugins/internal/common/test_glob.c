@@ -150,3 +150,23 @@ Test(glob, no_glob_is_quadratic, .timeout = 60)
         }
     }
 }
+
+Test(glob, a_single_match_has_the_same_result_after_it_stops_backtracking)
+{
+    static const char *const around[][2] = {{"*[^", "]"}, {"*[^", "]*"}, {"*", "b"}, {"*", "b*"}, {"*?", "b*"}};
+    static char pattern[GLOB_ONCE_MAX], name[100000];
+
+    memset(name, 'a', sizeof name);
+    for (size_t i = 0; i < sizeof around / sizeof *around; i++) {
+        memset(pattern, 'a', sizeof pattern);
+        memcpy(pattern, around[i][0], strlen(around[i][0]));
+        memcpy(pattern + sizeof pattern - strlen(around[i][1]), around[i][1], strlen(around[i][1]));
+        for (char last = 'a'; last <= 'b'; last++) {
+            name[sizeof name - 1] = last;
+            for (size_t n = sizeof pattern; n <= sizeof name; n *= 3)
+                cr_assert_eq(
+                    glob_match_once(slice_of(pattern, sizeof pattern), slice_of(name + sizeof name - n, n), NULL, NULL),
+                    last == 'b', "%zu", i);
+        }
+    }
+}
