@@ -31,16 +31,18 @@ static bool is_sealed(const struct store_key *seal)
     return state_kind_of_entry(partition_find(seal, STORE_PEEK)) == STATE_SEAL;
 }
 
-/* append_letter() runs an XADD. It returns LOOM_E_STATE if the stream belongs to an application. */
-static int append_letter(const struct source_call *c, uint32_t argc, const struct loom_slice *argv)
+/* run_sealed() runs a command that creates or extends the stream, and seals a new one. Unless the
+ * command replaces it, a key of an application causes LOOM_E_STATE. */
+static int run_sealed(const struct call *call, uint32_t argc, const struct loom_slice *argv,
+                      bool replaces)
 {
-    const struct store_key seal = seal_key(c->call);
+    const struct store_key seal = seal_key(call);
 
-    if (is_sealed(&seal)) return run_on_key(c->call, c->key, argc, argv, NULL);
-    if (partition_find(c->key, STORE_PEEK) != NULL) return LOOM_E_STATE;
+    if (is_sealed(&seal)) return run_on_key(call, call->keys, argc, argv, NULL);
+    if (!replaces && partition_find(call->keys, STORE_PEEK) != NULL) return LOOM_E_STATE;
     int rc = state_put(&seal, slice_of("", 0), 0);
 
-    if (rc == 0 && (rc = run_on_key(c->call, c->key, argc, argv, NULL)) != 0) state_remove(&seal);
+    if (rc == 0 && (rc = run_on_key(call, call->keys, argc, argv, NULL)) != 0) state_remove(&seal);
     return rc;
 }
 
@@ -70,7 +72,7 @@ void verb_letter(const struct source_call *c)
     /* clang-format on */
     uint32_t argc = sizeof argv / sizeof *argv - (has_value ? 0 : 2);
     int rc = letter_fits(c->key, value.len + 2 * owner.key.len + c->text.len)
-                 ? append_letter(c, argc, argv)
+                 ? run_sealed(call, argc, argv, false)
                  : LOOM_E_LIMIT;
 
     if (rc == LOOM_E_LIMIT) call_error(call, "the stream is full. Run loomctl source list");
@@ -98,6 +100,8 @@ static void run_requeue(struct call *call)
                !owner.source->env.stores) {
         call_error(call, "no section of the leader can write this record of database %u",
                    sources.state_db);
+    } else if (reserve_is_still_occupied()) {
+        call_error(call, RESERVE_OCCUPIED, sources.state_db);
     } else if (partition_find(call->keys, STORE_PEEK) != NULL) {
         call_error(call, "a later write of this key is pending");
     } else if (!backlog_has_space(owner.source, write.value.len)) {
@@ -125,51 +129,96 @@ static void run_queued(struct call *call)
     value_release(&view);
 }
 
-static void run_discard_letters(struct call *call)
+/* remove_letters() also removes a seal that has no letters, whatever has the name of its stream, so
+ * that an operator can always free the database. */
+static int remove_letters(struct call *call, const struct store_key *seal, int64_t *ret_n)
 {
     const struct loom_slice length[] = {slice_of_text("xlen"), call->argv[1]};
-    struct loom_slice *argv = mem_alloc(MEM_BUFFER, call->argc * sizeof *argv);
-    int64_t n_removed = 0, n_left = 1;
-    int rc = argv != NULL ? LOOM_E_INVALID : LOOM_E_NOMEM;
+    int64_t n_letters = 0;
+    int rc = run_on_key(call, call->keys, 2, length, &n_letters);
 
-    if (argv != NULL && call->session->db == sources.state_db &&
-        state_kind_of(call->argv[1]) == STATE_LETTERS) {
+    if (rc == LOOM_E_INVALID) rc = 0, n_letters = 0; /* The key has another type. */
+    if (rc == 0 && n_letters > 0) {
+        struct loom_slice *argv = mem_alloc(MEM_BUFFER, call->argc * sizeof *argv);
+
+        if (argv == NULL) return LOOM_E_NOMEM;
         memcpy(argv, call->argv, call->argc * sizeof *argv);
         argv[0] = slice_of_text("xdel");
-        rc = run_on_key(call, call->keys, call->argc, argv, &n_removed);
+        rc = run_on_key(call, call->keys, call->argc, argv, ret_n);
+        mem_free(MEM_BUFFER, argv);
     }
-    if (rc == 0 && run_on_key(call, call->keys, 2, length, &n_left) == 0 && n_left == 0) {
-        const struct store_key seal = seal_key(call);
+    if (rc != 0 || *ret_n < n_letters) return rc;
+    state_remove(call->keys);
+    state_remove(seal);
+    return 0;
+}
 
-        state_remove(call->keys);
-        if (is_sealed(&seal)) state_remove(&seal);
-    }
-    mem_free(MEM_BUFFER, argv);
+static void run_discard_letters(struct call *call)
+{
+    const struct store_key seal = seal_key(call);
+    int64_t n_removed = 0;
+    int rc = 0;
+
+    if (state_kind_of(call->argv[1]) != STATE_LETTERS) rc = LOOM_E_INVALID;
+    else if (is_sealed(&seal)) rc = remove_letters(call, &seal, &n_removed);
+    else if (call->session->db != sources.state_db) rc = LOOM_E_INVALID;
+    else if (partition_find(call->keys, STORE_PEEK) != NULL) rc = LOOM_E_STATE;
     if (rc == LOOM_E_INVALID)
         call_error(call, "expected the key " STATE_LETTERS_KEY " of database %u, and stream IDs",
                    sources.state_db);
+    else if (rc == LOOM_E_STATE) call_error(call, RESERVE_OCCUPIED, sources.state_db);
     else if (rc != 0) call_failed(call, rc);
     else reply_int(call->reply, n_removed);
 }
 
-/* run_adopt() accepts any database, because the backup may have another state database. It can be
- * repeated, but does not replace a write that it cannot know. */
-static void run_adopt(struct call *call)
+/* adopt_letters() takes a payload of LOOM.RESTORE. The stream gets its seal in the same command,
+ * because a client could change it between two commands. */
+static int adopt_letters(const struct call *call)
 {
-    enum state_kind kind = state_kind_of(call->argv[1]);
-    struct pending_write write = {0}, old;
+    bool continues = call->argc == 4;
+    const struct store_key seal = seal_key(call);
+    const struct loom_slice argv[] = {slice_of_text("loom.restore"), call->argv[1],
+                                      slice_of_text("0"), call->argv[2],
+                                      slice_of_text(continues ? "append" : "replace")};
+
+    if (call->argc > 4 || (continues && (!slice_is(call->argv[3], "append") || !is_sealed(&seal))))
+        return LOOM_E_INVALID;
+    return run_sealed(call, sizeof argv / sizeof *argv, argv, true);
+}
+
+/* adopt_write() can be repeated, but returns LOOM_E_BUSY instead of replacing another write. */
+static int adopt_write(const struct call *call)
+{
+    struct pending_write write, old;
     struct value_view view;
+
+    if (call->argc > 3 || state_kind_of(call->argv[1]) != STATE_PENDING ||
+        !pending_write_parse(call->argv[2], &write))
+        return LOOM_E_INVALID;
     int rc = pending_write_get(call->keys, &old, &view);
 
     value_release(&view);
-    if (kind != STATE_SEAL &&
-        (kind != STATE_PENDING || !pending_write_parse(call->argv[2], &write)))
+    if (rc == 1) return old.version == write.version ? 0 : LOOM_E_BUSY;
+    return rc < 0 ? rc : state_put(call->keys, call->argv[2], 0);
+}
+
+/* run_adopt() accepts any database, because the backup may have another state database. */
+static void run_adopt(struct call *call)
+{
+    if (!reserve_prepare_adoption()) {
+        reply_error(call->reply, "TRYAGAIN the node is preparing to protect the state of sources");
+        return;
+    }
+    int rc =
+        state_kind_of(call->argv[1]) == STATE_LETTERS ? adopt_letters(call) : adopt_write(call);
+
+    if (rc == 0) reserve_note_state(call->store, call->session->db);
+    if (rc == LOOM_E_INVALID)
         call_error(call, "expected the name and the value of a source's record in a backup");
-    else if (rc == 1 && old.version != write.version)
+    else if (rc == LOOM_E_BUSY)
         call_error(call, "this key holds a write that has not reached its source yet. Wait until "
                          "the backlog is empty");
-    else if (rc == 0 && (rc = state_put(call->keys, call->argv[2], 0)) == LOOM_E_STATE)
-        call_error(call, RESERVE_OCCUPIED, call->session->db);
+    else if (rc == LOOM_E_STATE) call_error(call, RESERVE_OCCUPIED, call->session->db);
     else if (rc < 0) call_failed(call, rc);
     else reply_ok(call->reply);
 }
@@ -215,7 +264,8 @@ const struct command sources_commands[] = {
             "server", "1.0.0", "record",
             "Returns the version of a source's pending write, or 0, for loomctl source retry.",
             RECORD_KEY, LOOM_PERMS(LOOM_PERM_READ), OPERATOR_ACL("")),
-    CMD_DEF("loom.adopt", run_adopt, 3, OPERATOR | COMMAND_GROWS, "server", "1.0.0", "record value",
+    CMD_DEF("loom.adopt", run_adopt, -3, OPERATOR | COMMAND_GROWS, "server", "1.0.0",
+            "record value [APPEND]",
             "Creates the state of a source from a record of a backup, for loomctl restore.",
             RECORD_KEY, LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL("set del"),
             .properties = LOOM_CMD_NO_VALUE_READ | LOOM_CMD_NO_LOAD),

@@ -161,8 +161,8 @@ static void sources_tick(struct server *server, uint64_t every_ms)
 {
     (void)server, (void)every_ms;
     if (!__atomic_load_n(&sources.is_serving, __ATOMIC_ACQUIRE)) return;
-    reserve_update();
     reserve_find_former();
+    reserve_update();
 }
 
 static void sources_detach(struct server *server)

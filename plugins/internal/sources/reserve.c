@@ -13,6 +13,7 @@
 #define USES_DATA (COMMAND_ROUTED | COMMAND_SCRIPT | COMMAND_INSPECTS | COMMAND_ALL_KEYS)
 #define FORMER_CHECK_MS 1000u
 #define FORMER_SCANS_MAX 256u
+#define ADOPTION_MS 5000u /* The commands stay guarded for this long after LOOM.ADOPT has asked. */
 
 struct reserve reserve;
 
@@ -22,7 +23,9 @@ static struct state_counts {
 } state_counts[STORE_PARTITIONS_MAX];
 
 static pthread_mutex_t update_lock = PTHREAD_MUTEX_INITIALIZER;
-static bool is_active; /* This relaxed atomic is true while reserve_update() has work. */
+static bool is_active;            /* This relaxed atomic is true while reserve_update() has work. */
+static bool is_wrapped;           /* All partition locks together protect this variable. */
+static uint64_t adoption_ends_ms; /* This is a relaxed atomic. */
 
 /* ---- following the store --------------------------------------------------------------------- */
 
@@ -40,6 +43,12 @@ static void count_state(const struct partition *p, struct state_counts change)
 {
     struct state_counts *counts = &state_counts[p->index];
 
+    /* SWAPDB can bring in state that was never counted, such as the marks of a former database. A
+     * negative count after its removal would make the database seem occupied forever. */
+    if (change.n_keys < -counts->n_keys) change.n_keys = -counts->n_keys;
+    if (change.n_pending < -counts->n_pending) change.n_pending = -counts->n_pending;
+    if (change.n_stranded < -counts->n_stranded) change.n_stranded = -counts->n_stranded;
+    if (change.n_letters < -counts->n_letters) change.n_letters = -counts->n_letters;
     STORE_RELAXED(counts->n_keys, counts->n_keys + change.n_keys);
     if (change.n_pending == 0 && change.n_letters == 0) return;
     counts->n_pending += change.n_pending;
@@ -137,16 +146,22 @@ static bool has_state_keys(const struct store *store)
     return false;
 }
 
+static bool has_state_to_guard(const struct store *store)
+{
+    return has_state_keys(store) || LOAD_RELAXED(reserve.former_dbs) != 0 ||
+           clock_boot_ms() < LOAD_RELAXED(adoption_ends_ms);
+}
+
 /* A node without a section also executes the commands that other nodes forward. */
 static void wrap_commands(struct store *store, bool wraps)
 {
-    static bool is_wrapped;
     struct partition_set all = {{0}};
 
     if (sources.n != 0 || wraps == is_wrapped) return;
     partition_set_all(&all, store);
     partition_set_lock(&all, store, clock_unix_ms());
-    guard_set_refusing(is_wrapped = wraps);
+    /* An adoption may have relied on the guards since the caller has looked. */
+    guard_set_refusing(is_wrapped = wraps || has_state_to_guard(store));
     partition_set_unlock(&all, store);
 }
 
@@ -155,7 +170,8 @@ void reserve_update(void)
     struct store *store = sources.server->store;
     bool is_wanted = LOAD_RELAXED(sources.has_refusals);
 
-    if (sources.n == 0 && !is_wanted && !LOAD_RELAXED(is_active) && !has_state_keys(store)) return;
+    if (sources.n == 0 && !is_wanted && !LOAD_RELAXED(is_active) && !has_state_to_guard(store))
+        return;
     pthread_mutex_lock(&update_lock);
     bool was_refused = LOAD_RELAXED(reserve.is_occupied), is_occupied = is_occupied_now(store);
 
@@ -164,13 +180,19 @@ void reserve_update(void)
         LOG_ERROR("source", "sources refused: " RESERVE_OCCUPIED, sources.state_db);
     STORE_RELAXED(reserve.is_occupied, is_occupied);
     STORE_RELAXED(reserve.is_reserved, reserve_has_writes() || (is_wanted && !is_occupied));
-    STORE_RELAXED(is_active, sources.n != 0 || is_wanted || has_state_keys(store));
+    STORE_RELAXED(is_active, sources.n != 0 || is_wanted || has_state_to_guard(store));
     server_enable_filter(sources.server, &refusals_filter, LOAD_RELAXED(is_active));
     wrap_commands(store, LOAD_RELAXED(is_active));
     /* The second call repairs the first if that has raced with a new pending write. */
     protect_writes(store);
     if (reserve_has_writes()) protect_writes(store);
     pthread_mutex_unlock(&update_lock);
+}
+
+bool reserve_prepare_adoption(void)
+{
+    STORE_RELAXED(adoption_ends_ms, clock_boot_ms() + ADOPTION_MS);
+    return sources.n != 0 || is_wrapped;
 }
 
 /* ---- a former state database ----------------------------------------------------------------- */
@@ -189,40 +211,73 @@ static void add_to_sample(void *arg, loom_entry *e)
     sample->has_others |= kind == STATE_NONE && state_kind_of(name) != STATE_LETTERS;
 }
 
-/* One key of an application ends the search. A busy partition leaves the last answer standing. */
-static bool holds_former_state(struct store *store, uint8_t db, bool last_answer)
+static bool has_seal(struct store *store, uint8_t db, bool last_answer)
+{
+    struct store_key seal;
+
+    store_key_make(store, slice_of_text(SOURCE_STATE_SEAL), db, &seal);
+    if (LOAD_RELAXED(seal.partition->db_items[store_db(store, db)]) == 0) return false;
+    if (pthread_mutex_trylock(&seal.partition->lock) != 0) return last_answer;
+    bool is_sealed = state_kind_of_entry(partition_find(&seal, STORE_PEEK)) == STATE_SEAL;
+
+    pthread_mutex_unlock(&seal.partition->lock);
+    return is_sealed;
+}
+
+/* The search is thorough at the start and in a database that has held state. Otherwise one key of
+ * an application ends it. A search that cannot finish leaves the last answer standing. */
+static bool holds_former_state(struct store *store, uint8_t db, bool last_answer, bool is_start)
 {
     struct key_sample sample = {0};
+    bool is_thorough = is_start || last_answer, is_over = false, is_complete = true;
 
-    for (uint32_t i = 0; i < store_n_partitions(store) && !sample.has_others; i++) {
+    if (is_thorough && has_seal(store, db, last_answer)) return true;
+    for (uint32_t i = 0; i < store_n_partitions(store) && !is_over; i++) {
         struct partition *p = store_partition(store, i);
         uint64_t cursor = 0;
         uint32_t n_scans = 0;
 
         if (LOAD_RELAXED(p->db_items[store_db(store, db)]) == 0) continue;
-        if (pthread_mutex_trylock(&p->lock) != 0) return last_answer;
-        do cursor = partition_scan(p, store_db(store, db), cursor, add_to_sample, &sample);
-        while (cursor != 0 && !sample.has_others && ++n_scans < FORMER_SCANS_MAX);
+        if (is_start) pthread_mutex_lock(&p->lock);
+        else if (pthread_mutex_trylock(&p->lock) != 0) return last_answer;
+        do {
+            cursor = partition_scan(p, store_db(store, db), cursor, add_to_sample, &sample);
+            is_over = sample.has_writes || (sample.has_others && !is_thorough);
+        } while (cursor != 0 && !is_over &&
+                 (++n_scans < FORMER_SCANS_MAX || (is_start && !sample.has_others)));
         pthread_mutex_unlock(&p->lock);
+        is_complete &= cursor == 0;
     }
-    return sample.has_writes && !sample.has_others;
+    return sample.has_writes || (last_answer && !is_complete && !sample.has_others);
+}
+
+void reserve_note_state(struct store *store, uint8_t db)
+{
+    if (db == sources.state_db ||
+        __atomic_fetch_or(&reserve.former_dbs, 1u << db, __ATOMIC_RELAXED) >> db & 1)
+        return;
+    store_keep_db(store, db, true);
+    LOG_WARN("source", RESERVE_MISPLACED, db, sources.state_db);
 }
 
 void reserve_find_former(void)
 {
     static uint64_t due_ms;
     struct store *store = sources.server->store;
+    bool is_start = due_ms == 0;
 
     if (clock_boot_ms() < due_ms) return;
     due_ms = clock_boot_ms() + FORMER_CHECK_MS;
     for (uint8_t db = 0; db < STORE_DBS; db++) {
-        bool was_former = reserve.former_dbs >> db & 1;
+        bool was_former = LOAD_RELAXED(reserve.former_dbs) >> db & 1;
 
-        if (db == sources.state_db || holds_former_state(store, db, was_former) == was_former)
-            continue;
-        store_keep_db(store, db, !was_former);
-        STORE_RELAXED(reserve.former_dbs, reserve.former_dbs ^ 1u << db);
-        if (!was_former) LOG_WARN("source", RESERVE_MISPLACED, db, sources.state_db);
+        if (db == sources.state_db) continue;
+        if (holds_former_state(store, db, was_former, is_start)) {
+            reserve_note_state(store, db);
+        } else if (was_former) {
+            store_keep_db(store, db, false);
+            __atomic_fetch_and(&reserve.former_dbs, ~(1u << db), __ATOMIC_RELAXED);
+        }
     }
 }
 
@@ -269,6 +324,7 @@ static bool is_harmless(const struct call *call)
     uint32_t n_keys;
 
     if (strcmp(c->name, "loom.adopt") == 0) return !is_any_source_on();
+    if (strcmp(c->name, "type") == 0) return state_kind_of(call->argv[1]) == STATE_SEAL;
     if (c->shape == SHAPE_ALL_DBS || c->shape == SHAPE_TWO_DBS ||
         (c->flags & (COMMAND_PUBLISHES | COMMAND_INTERNAL)) || !(c->flags & USES_DATA))
         return true;
@@ -299,9 +355,45 @@ static bool reaches_state(const struct call *call)
     return !is_harmless(call);
 }
 
+/* written_former_db() returns the former state database that a command would change, or -1. Other
+ * keys are kept out too, because they would hide the state from holds_former_state(). */
+static int written_former_db(const struct call *call)
+{
+    const struct command *c = call->command;
+    uint32_t former_dbs = LOAD_RELAXED(reserve.former_dbs), dbs = 0;
+    uint64_t db;
+
+    if (former_dbs == 0 || store_writer.replays) return -1;
+    if (c->shape == SHAPE_TWO_DBS) {
+        for (uint32_t i = 1; i <= 2; i++)
+            if (bytes_to_u64(call->argv[i], &db) && db < STORE_DBS) dbs |= 1u << db;
+    } else if ((c->flags & COMMAND_WRITE) && !(c->flags & COMMAND_INTERNAL) &&
+               c->shape != SHAPE_ALL_DBS && (c->first_key != 0 || command_is_flush(c)) &&
+               strcmp(c->name, "loom.discard") != 0) {
+        dbs = 1u << call->session->db | 1u << command_other_db(call);
+    }
+    return __builtin_ffs((int)(dbs & former_dbs)) - 1;
+}
+
+static void reply_former(struct call *call, int db)
+{
+    uint32_t n_keys, n_typed = count_keys_of_kind(call, STATE_PENDING, &n_keys) +
+                               count_keys_of_kind(call, STATE_SEAL, &n_keys);
+
+    reply_error(call->reply,
+                "%s database %d is read-only, because it holds writes that belong to sources. Set "
+                "[source] state_database to %d until they are stored or discarded",
+                n_typed > 0 ? "WRONGTYPE" : "ERR", db, db);
+}
+
 bool reserve_refuses(struct call *call, bool replies)
 {
-    if (!reaches_state(call)) return false;
+    if (!reaches_state(call)) {
+        int former_db = written_former_db(call);
+
+        if (former_db >= 0 && replies) reply_former(call, former_db);
+        return former_db >= 0;
+    }
     if (replies)
         call_error(call,
                    REPLY_RESERVED_DATABASE
@@ -314,13 +406,15 @@ bool reserve_refuses(struct call *call, bool replies)
 bool reserve_flush_others(struct call *call)
 {
     bool is_async = call->argc == 2 && slice_is(call->argv[1], "async");
+    uint32_t kept_dbs = LOAD_RELAXED(reserve.former_dbs) | (uint32_t)reserve_applies()
+                                                               << sources.state_db;
 
-    if (!reserve_applies() ||
+    if (kept_dbs == 0 ||
         (call->argc > 1 && !is_async && (call->argc > 2 || !slice_is(call->argv[1], "sync"))))
         return false;
     /* Each flush invalidates all client-side caches, so empty databases are left out. */
     for (uint8_t db = 0; db < STORE_DBS; db++)
-        if (db != sources.state_db && (db == 0 || store_db_items(call->store, db, &(uint64_t){0})))
+        if (!(kept_dbs >> db & 1) && (db == 0 || store_db_items(call->store, db, &(uint64_t){0})))
             store_flush(call->store, call_first(call), call_end(call) - call_first(call), db,
                         !is_async);
     reply_ok(call->reply);

@@ -39,13 +39,19 @@ void reserve_close(struct store *store);
  * sources.lock. */
 void reserve_update(void);
 /* reserve_is_still_occupied() does not wait for reserve_update() to notice that the keys of an
- * application are gone, or that a restored stream has been sealed. */
+ * application are gone. */
 bool reserve_is_still_occupied(void);
 
 /* reserve_find_former() protects and reports the writes that a change of state_database has left
  * behind. It looks at most once per second, at a few keys of each database. One thread at a time
  * may call it. */
 void reserve_find_former(void);
+/* reserve_prepare_adoption() returns true if the commands of clients are guarded, so that new state
+ * is protected from its first moment. Otherwise they will be after the next reserve_update().
+ * reserve_note_state() reports such state in any database. The caller of the first function holds a
+ * partition's lock. */
+bool reserve_prepare_adoption(void);
+void reserve_note_state(struct store *store, uint8_t db);
 
 static inline bool reserve_has_writes(void)
 {
@@ -61,7 +67,7 @@ static inline bool reserve_applies(void)
 /* reserve_refuses() returns false if a client's command may run. Otherwise it writes the error,
  * unless `replies` is false. */
 bool reserve_refuses(struct call *call, bool replies);
-/* reserve_flush_others() implements FLUSHALL if the state database must stay, or returns false. */
+/* reserve_flush_others() implements FLUSHALL if a database with state must stay, or returns false. */
 bool reserve_flush_others(struct call *call);
 
 #endif

@@ -1,14 +1,17 @@
 """This suite tests that the state of sources is private and durable, and that old data never replace a row."""
+import os
 import shutil
 import signal
 import struct
 import subprocess
+import threading
 
 import pytest
 
 from kit.cache_cluster import pipeline
 from kit.cluster import Cluster, lead
 from kit.durable import NO_SYNC, Durable, ask_all
+from kit.loomctl import ctl, rows
 from kit.modes import cache_mode, in_memory, on, replicated, with_a_wal
 from kit.row_service import RowService
 from kit.settings import ask
@@ -22,6 +25,7 @@ from kit.wire import Refused
 pytestmark = pytest.mark.needs_wal
 RESERVED = "ERR database 15 is reserved"
 LETTERS = "loom:dead-letter"
+SEAL = "loom:{loom:dead-letter}"
 
 
 def assert_unreachable(node):
@@ -130,6 +134,116 @@ def test_no_key_of_a_client_becomes_state(scene):
     assert "holds keys of an application" in ask(node, "GET", "t:waiting")
     assert total([node], "source_t_backlog_keys") == total([node], "source_dead_letters_exist") == 0
     assert ask(node, "FLUSHALL") == "OK" and pipeline(node, [("SELECT", 3), ("DBSIZE",)])[1] == 0 and not service.rows
+
+
+def test_the_stream_of_a_client_holds_no_dead_letters(scene):
+    service = RowService(scene)
+    record = make_state(scene, service)[1]
+    setup = Durable(scene, scene.directory / "plain", persistence__sync="never")
+    forged = ("XADD", LETTERS, "1-1", "source", "t", "key", "t:rejected", "version", 1, "record", record, "value", "v")
+    assert pipeline(setup.start(), [("SELECT", 15), forged])[1] == b"1-1"
+    setup.stop()
+    node = setup.start(**service.section(write="behind"))
+    assert rows(node, "source", "list") == []
+    assert rows(node, "source", "retry", "--all") == [{"stored": 0, "failed": 0, "refused": 0}]
+    assert "no dead letter has the id" in ctl(node, "source", "retry", "1-1", code=1)[1]
+    replies = pipeline(node, [("SELECT", 15), ("LOOM.REQUEUE", record, 1, "v"), ("XLEN", LETTERS)])
+    assert "holds keys of an application" in replies[1] and replies[2] == 1
+    assert ask(node, "CONFIG", "SET", "source.t.prefix", "") == "OK"
+    replies = pipeline(node, [("SELECT", 15), ("LOOM.DISCARD", LETTERS, "1-1"), ("XLEN", LETTERS)])
+    assert "holds keys of an application" in replies[1] and replies[2] == 1 and not service.rows
+
+
+def adopt_letters(wire, *words):
+    """Makes the value that the command creates in the key `made` of database 0 the dead letters of database 15."""
+    assert not isinstance(wire.ask(*words), Refused)
+    dump = wire.ask("DUMP", "made")
+    assert wire.ask("SELECT", 15) == "OK"
+    until(lambda: wire.ask("LOOM.ADOPT", LETTERS, dump) == "OK", "the adoption")
+
+
+@pytest.mark.parametrize("words", [("SET", "made", 1), ("XADD", "made", "*", "f", "v"),
+                                   ("XADD", "made", "*", "key", "t:a", "version", 1, "record", "loom:{abcd}w0:t:b")])
+def test_an_operator_can_free_the_database(scene, words):
+    node = with_a_wal.start(scene, **NO_SYNC)
+    wire = node.wire()
+    adopt_letters(wire, *words)
+    assert wire.ask("SET", LETTERS, "x").startswith(RESERVED), "the guards are in place from the first moment"
+    why = "WRONGTYPE" if words[0] == "SET" else "is not a dead letter"
+    assert why in ctl(node, "source", "retry", "--all", code=1)[1]
+    ctl(node, "source", "discard", "--all", "--yes")
+    until(lambda: wire.ask("DBSIZE") == 0, "the database to be free")
+
+
+@pytest.mark.parametrize("state_db", [15, 14])
+def test_a_client_cannot_change_the_letters_of_a_restore(scene, state_db):
+    service, backup = RowService(scene), scene.directory / "backup"
+    setup, record = make_state(scene, service)
+    ctl(setup.start(), "backup", backup)
+    node = Durable(scene, scene.directory / "target", persistence__sync="never").start(source__state_database=state_db)
+    wire, is_over = node.wire(), threading.Event()
+
+    def forge():
+        wire.ask("SELECT", 15)
+        while not is_over.is_set():
+            if wire.ask("XLEN", LETTERS) == 1:
+                wire.ask("XADD", LETTERS, "*", "record", "forged")
+    thread = threading.Thread(target=forge)
+    thread.start()
+    try:
+        ctl(node, "restore", backup, "--yes")
+    finally:
+        is_over.set()
+        thread.join()
+    assert isinstance(wire.ask("XADD", LETTERS, "*", "record", "forged"), Refused)
+    assert [letter["record"] for letter in dead_letters(node.wire())] == [record]
+    assert wire.ask("TYPE", SEAL) == "source-state" and isinstance(wire.ask("LOOM.ADOPT", SEAL, ""), Refused)
+
+
+@pytest.mark.slow
+def test_a_restore_adopts_a_large_stream_in_parts(scene):
+    service, backup = RowService(scene), scene.directory / "backup"
+    node = Durable(scene, persistence__sync="never").start(storage__max_memory="1GiB", **service.section(write="behind"))
+    ask_all(node.wire(), [("SET", f"t:{i}", "-" + os.urandom(50000).hex()) for i in range(100)])
+    until(lambda: total([node], "source_t_dead_letters") == 100, "the letters")
+    settle(node)
+    ctl(node, "backup", backup)
+    target = Durable(scene, scene.directory / "target", persistence__sync="never").start(storage__max_memory="1GiB")
+    ctl(target, "restore", backup, "--yes")
+    assert dead_letters(target.wire()) == dead_letters(node.wire()) and len(rows(target, "source", "list")) == 100
+
+
+@pytest.mark.parametrize("has_section", [False, True])
+def test_a_former_state_database_is_read_only(scene, has_section):
+    service = RowService(scene)
+    setup, record = make_state(scene, service)
+    section = service.section(write="behind")
+    node = setup.start(source__state_database=14, **(section if has_section else {}))
+    lines = [f"SET {LETTERS} x", f"XADD {LETTERS} * f v", f"DEL {LETTERS} {SEAL}", "SET app 1", "FLUSHDB",
+             "SWAPDB 15 14", "SWAPDB 3 15", f"EVAL return(redis.call('del',KEYS[1])) 1 {LETTERS}"]
+    replies = pipeline(node, [("SET", "k", 1), ("COPY", "k", LETTERS, "DB", 15, "REPLACE"), ("SELECT", 15),
+                              *(line.split() for line in lines)])
+    assert [isinstance(reply, Refused) for reply in replies] == [False, True, False] + [True] * len(lines), replies
+    assert ask(node, "FLUSHALL") == "OK" and ask(node, "DBSIZE") == 0
+    setup.stop()
+    service.statuses.clear()
+    node = setup.start(**section)
+    settle(node)
+    assert service.rows == {"waiting": "1"} and [letter["record"] for letter in dead_letters(node.wire())] == [record]
+
+
+def test_swapped_marks_do_not_occupy_the_database_forever(scene):
+    service = RowService(scene, a="row")
+    setup = Durable(scene, persistence__sync="never")
+    node = setup.start(**service.section(absent_ttl="1h"))
+    assert ask(node, "GET", "t:absent") is None
+    until(lambda: b"db15" in ask(node, "INFO", "keyspace"), "the mark")
+    setup.stop()
+    node = setup.start(source__state_database=14)
+    mark, = pipeline(node, [("SELECT", 15), ("KEYS", "*")])[1]
+    assert pipeline(node, [("SWAPDB", 14, 15), ("SELECT", 14), ("DEL", mark)]) == ["OK", "OK", 1]
+    setup.stop()
+    assert ask(setup.start(source__state_database=14, **service.section()), "GET", "t:a") == b"row"
 
 
 def test_a_record_needs_the_permission_for_all_keys(scene):

@@ -51,8 +51,8 @@ enum restore_pass {
     RESTORE_COUNTS,
     RESTORE_KEYS,
     /* The state of sources comes last, because it reserves its database. A pending write may become
-     * a dead letter at once, so the restored stream must have its seal before. */
-    RESTORE_SEAL,
+     * a dead letter at once, and the restored stream must not replace that letter. */
+    RESTORE_LETTERS,
     RESTORE_PENDING_WRITES
 };
 
@@ -60,7 +60,8 @@ struct online_restore {
     struct feed feed;
     struct progress_bar progress;
     enum restore_pass pass;
-    bool has_seal, has_pending_writes, has_misplaced_state;
+    uint32_t sealed_dbs; /* A mask of the databases whose dead letters belong to sources. */
+    bool has_pending_writes, has_misplaced_state;
     uint64_t done_bytes, all_bytes;
     uint64_t process_bytes; /* The target's server.process_memory_max, or 0. */
     void *items;            /* A tsearch() tree of struct named_item. */
@@ -212,7 +213,7 @@ static int send_payload(struct online_restore *r, const struct checkpoint_record
     part.key = (struct feed_key){
         record->db, record->key, text_bytes(payload), (int64_t)record->expires_ms, true, origin};
     part.may_end_early = record->ends_ms != 0;
-    int rc = feed_record(&r->feed, &part);
+    int rc = (r->pass == RESTORE_LETTERS ? feed_source_state : feed_record)(&r->feed, &part);
 
     payload->used = 0;
     return rc;
@@ -302,7 +303,7 @@ static void warn_if_misplaced(struct online_restore *r, const struct checkpoint_
 }
 
 /* restore_state() leaves out the records with an expiry time. They only save loads, or answer the
- * clients of the former node. */
+ * clients of the former node. The target makes its own seal when it adopts the stream. */
 static int restore_state(struct online_restore *r, const struct checkpoint_record *record)
 {
     bool is_seal = slice_equal_text(record->key, SOURCE_STATE_SEAL);
@@ -310,12 +311,13 @@ static int restore_state(struct online_restore *r, const struct checkpoint_recor
 
     if (record->expires_ms != 0) return 0;
     if (r->pass == RESTORE_COUNTS) warn_if_misplaced(r, record);
-    r->has_seal |= is_seal;
+    if (is_seal && record->db < STORE_DBS) r->sealed_dbs |= 1u << record->db;
     r->has_pending_writes |= !is_seal;
-    if (r->pass != (is_seal ? RESTORE_SEAL : RESTORE_PENDING_WRITES)) return 0;
+    if (is_seal || r->pass != RESTORE_PENDING_WRITES) return 0;
     snprintf(origin, sizeof origin, "database %u, key \"%s\"", record->db, PLAIN(80, record->key));
     return feed_source_state(
-        &r->feed, &(struct feed_key){record->db, record->key, record->value, .origin = origin});
+        &r->feed,
+        &(struct feed_record){.key = {record->db, record->key, record->value, .origin = origin}});
 }
 
 static int restore_record(struct online_restore *r, const struct checkpoint_record *record)
@@ -334,9 +336,12 @@ static int restore_record(struct online_restore *r, const struct checkpoint_reco
         object->n_chunks++;
         return 0;
     }
-    if (r->pass != RESTORE_KEYS) return 0;
+    bool is_letters = record->db < STORE_DBS && (r->sealed_dbs >> record->db & 1) &&
+                      slice_equal_text(record->key, SOURCE_STATE_LETTERS);
+
+    if (r->pass != (is_letters ? RESTORE_LETTERS : RESTORE_KEYS)) return 0;
     if (object != NULL) return restore_chunk(r, *record, object);
-    if (record->kind == ENTRY_TYPE_STRING && r->process_bytes != 0 &&
+    if (record->kind == ENTRY_TYPE_STRING && !is_letters && r->process_bytes != 0 &&
         record->value.len > PART_BYTES + r->process_bytes / WHOLE_STRING_PARTS)
         return restore_large_string(r, record);
     if (record->kind >= CHECKPOINT_PACKED) payload_add_type(&r->payload, record);
@@ -446,7 +451,7 @@ static int restore_snapshot(struct online_restore *r, struct disk *disk, const c
     progress_bar_begin(&r->progress, "restoring");
     for (r->pass = r->feed.is_reserved ? RESTORE_CHECKS : RESTORE_COUNTS;
          rc == 0 && r->pass <= RESTORE_PENDING_WRITES; r->pass++) {
-        if (r->pass == RESTORE_SEAL && !r->has_seal) continue;
+        if (r->pass == RESTORE_LETTERS && r->sealed_dbs == 0) continue;
         if (r->pass == RESTORE_PENDING_WRITES && !r->has_pending_writes) continue;
         if (r->pass > RESTORE_KEYS) rc = feed_flush(&r->feed);
         for (uint32_t i = 0; rc == 0 && i < cut->n_groups; i++)

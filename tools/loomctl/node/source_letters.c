@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "core/base/clock.h"
+#include "plugins/internal/common/source_state_type.h"
 #include "tools/loomctl/cli/confirm.h"
 #include "tools/loomctl/cli/interrupt.h"
 #include "tools/loomctl/cli/progress_bar.h"
@@ -36,7 +37,9 @@ struct letters {
     const struct ctl_args *args;
     struct error *error;
     const char *source; /* If this is not NULL, the letters of other sources are skipped. */
-    struct text all;    /* An array of struct letter. */
+    bool is_sealed;     /* If this is false, any stream with the name belongs to an application. */
+    bool discards;
+    struct text all; /* An array of struct letter. */
     size_t n, n_requeued, n_settled, n_returned, n_discarded;
     struct error refusal; /* The first error reply to LOOM.REQUEUE. */
     struct text_table table;
@@ -54,6 +57,7 @@ static int letters_open(struct letters *l)
 {
     uint64_t db = 0;
     char digits[24];
+    redisReply *type = NULL;
     int rc = link_prepare_bulk(l->link, l->error);
 
     if (rc == 0) rc = source_state_database(l->link, &db, l->error);
@@ -61,7 +65,11 @@ static int letters_open(struct letters *l)
         rc = error_set(l->error, LOOM_E_STATE, "%s does not have the plugin sources. Enable it",
                        l->link->where);
     snprintf(digits, sizeof digits, "%" PRIu64, db);
-    return rc != 0 ? rc : link_run(l->link, WORDS("SELECT", digits), l->error);
+    if (rc == 0) rc = link_run(l->link, WORDS("SELECT", digits), l->error);
+    if (rc == 0) rc = link_ask(l->link, WORDS("TYPE", SOURCE_STATE_SEAL), &type, l->error);
+    l->is_sealed = rc == 0 && slice_equal_text(bulk_of(type), SOURCE_STATE_TYPE);
+    freeReplyObject(type);
+    return rc;
 }
 
 static int letters_close(struct letters *l, int rc)
@@ -87,6 +95,8 @@ static int letters_each(struct letters *l, letter_visit *visit)
 {
     char from[LETTER_ID_BYTES] = "-";
     redisReply *last = NULL;
+
+    if (!l->is_sealed) return 0;
     int rc =
         letters_ask(l, WORDS("XREVRANGE", SOURCE_STATE_LETTERS, "+", "-", "COUNT", "1"), &last);
 
@@ -111,12 +121,22 @@ static int letters_each(struct letters *l, letter_visit *visit)
     return rc;
 }
 
+/* A record is "loom:{tag}", an id, a colon and the key. A retry must write the key that is listed. */
+static bool record_names_key(struct loom_slice record, struct loom_slice key)
+{
+    if (record.len == 0) return false;
+    slice_cut(&record, '}');
+    slice_cut(&record, ':');
+    return slice_equal(record, key);
+}
+
 static int letter_add(struct letters *l, const char *id, const redisReply *fields)
 {
     const struct loom_slice record = link_text(fields, "record");
     struct letter letter = {0};
 
-    if (!bytes_to_u64(link_text(fields, "version"), &letter.version) || record.len == 0)
+    if (!l->discards && (!bytes_to_u64(link_text(fields, "version"), &letter.version) ||
+                         !record_names_key(record, link_text(fields, "key"))))
         return error_set(l->error, LOOM_E_CORRUPT, "the entry %s of %s is not a dead letter", id,
                          SOURCE_STATE_LETTERS);
     snprintf(letter.id, sizeof letter.id, "%s", id);
@@ -133,14 +153,17 @@ static int letters_choose(struct letters *l)
 {
     int rc = letters_open(l);
 
+    /* No entry has this id. The command only removes a seal that has lost its stream. */
+    if (rc == 0 && l->is_sealed && l->discards && l->args->all && !l->args->dry_run)
+        rc = link_run(l->link, WORDS("LOOM.DISCARD", SOURCE_STATE_LETTERS, "0-0"), l->error);
     if (rc == 0 && l->args->all) return letters_each(l, letter_add);
     for (int i = 0; rc == 0 && i < l->args->n_words; i++) {
         const char *id = l->args->words[i];
         redisReply *page = NULL;
 
         rc = letters_ask(l, WORDS("XRANGE", SOURCE_STATE_LETTERS, id, id, "COUNT", "1"), &page);
-        if (rc == 0 &&
-            (page->elements == 0 || !slice_equal_text(bulk_of(page->element[0]->element[0]), id)))
+        if (rc == 0 && (!l->is_sealed || page->elements == 0 ||
+                        !slice_equal_text(bulk_of(page->element[0]->element[0]), id)))
             rc = error_set(l->error, LOOM_E_STATE,
                            "no dead letter has the id %.60s, so nothing was changed. See: loomctl "
                            "source list",
@@ -272,7 +295,7 @@ static int discard_stranded(struct link *link, const struct ctl_args *args, stru
 
 int source_discard(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    struct letters l = {link, args, error, .source = args->source};
+    struct letters l = {link, args, error, .source = args->source, .discards = true};
     struct confirmation confirmation = {.needs_yes = args->all};
 
     if (args->stranded) return discard_stranded(link, args, error);

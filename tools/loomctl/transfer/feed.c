@@ -364,18 +364,28 @@ int feed_record(struct feed *feed, const struct feed_record *record)
 }
 
 /* A pending write goes as soon as its database has it, so the target is not expected to keep it. */
-int feed_source_state(struct feed *feed, const struct feed_key *key)
+int feed_source_state(struct feed *feed, const struct feed_record *record)
 {
-    const struct loom_slice words[] = {slice_of_text("LOOM.ADOPT"), key->name, key->payload};
+    const struct feed_key *key = &record->key;
+    const struct loom_slice words[] = {slice_of_text("LOOM.ADOPT"), key->name, key->payload,
+                                       slice_of_text("APPEND")};
     struct feed_write write = {.db = key->db,
                                .at = feed->wire.used,
                                .memory_bytes =
                                    KEY_OVERHEAD_BYTES + key->name.len + key->payload.len,
-                               .restores = true};
+                               .restores = true,
+                               .is_part = record->continues || record->has_more,
+                               .has_more = record->has_more};
 
+    if (feed_is_full(feed)) {
+        leave_out(feed, &write);
+        return 0;
+    }
     if (feed->is_dry_run) return add_exists(feed, &write, key);
-    resp_append(&feed->wire, 3, words);
-    return add_write(feed, &write, key->origin);
+    resp_append(&feed->wire, record->continues ? 4 : 3, words);
+    int rc = add_write(feed, &write, key->origin);
+
+    return rc == 0 && write.is_part ? send_batch(feed) : rc;
 }
 
 int feed_libraries(struct feed *feed, struct loom_slice payload, const char *origin)

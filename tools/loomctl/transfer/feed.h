@@ -102,8 +102,8 @@ int feed_restore(struct feed *feed, const struct feed_key *key);
 /* feed_record() is like feed_restore(), but sends a part at once. An incomplete key expires after
  * ten minutes, in case loomctl is killed. */
 int feed_record(struct feed *feed, const struct feed_record *record);
-/* feed_source_state() is like feed_restore() for a value of SOURCE_STATE_TYPE. */
-int feed_source_state(struct feed *feed, const struct feed_key *key);
+/* feed_source_state() is like feed_record() for a pending write or the stream of dead letters. */
+int feed_source_state(struct feed *feed, const struct feed_record *record);
 /* feed_is_full() returns true once the feed only measures its keys. */
 static inline bool feed_is_full(const struct feed *feed) { return feed->left_bytes > 0; }
 /* feed_libraries() immediately sends a payload of FUNCTION DUMP. It replaces libraries of the same
