@@ -10,6 +10,7 @@
 #define ROW_TTL_MIN_MS 100u
 #define ROW_TTL_MAX_MS (UINT64_C(1) << 40)
 #define ROW_FIELDS_MAX 4096u
+#define LIMIT_TIMEOUTS 5u /* A lowered limit for batches is trusted for this many timeouts. */
 
 void worker_format_error(char ret[SOURCE_ERROR_BYTES], const char *format, va_list args)
 {
@@ -269,20 +270,26 @@ static const struct work_item *best_item(const struct loom_source_batch *batch)
     return best;
 }
 
-/* adjust_batch_max() aims at batches that take between a quarter and a half of the timeout. */
+/* adjust_batch_max() doubles the limit if twice the time would still fit. A slow database may also
+ * answer many rows as fast as one, which only a larger batch shows, so an old limit is raised too. */
 static void adjust_batch_max(struct worker_thread *worker)
 {
     const struct loom_source_batch *batch = &worker->batch;
     uint32_t *limit = &worker->source->n_rows_in_time[worker->is_storing], n = LOAD_RELAXED(*limit);
+    uint64_t *cut_off_ms = &worker->source->cut_off_ms[worker->is_storing];
+    uint64_t now_ms = clock_boot_ms(), timeout_ms = batch->timeout_ms;
     bool is_cut_off = false;
 
     for (uint32_t i = 0; i < batch->n_rows; i++) is_cut_off |= item_of_row(batch, i)->is_cut_off;
-    if (is_cut_off)
+    if (is_cut_off) {
+        STORE_RELAXED(*cut_off_ms, now_ms);
         STORE_RELAXED(*limit,
                       1 + (worker->n_answered > 0 ? worker->n_answered / 2 : batch->n_rows / 8));
-    else if (n != 0 && batch->n_rows >= n &&
-             clock_boot_ms() < worker->called_ms + batch->timeout_ms / 4)
+    } else if (n != 0 && batch->n_rows >= n && worker->n_answered > 0 &&
+               (now_ms < worker->called_ms + timeout_ms * 3 / 8 ||
+                now_ms > LOAD_RELAXED(*cut_off_ms) + LIMIT_TIMEOUTS * timeout_ms)) {
         STORE_RELAXED(*limit, 2 * n);
+    }
 }
 
 uint32_t worker_call(struct worker_thread *worker, bool stores,

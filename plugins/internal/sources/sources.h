@@ -93,6 +93,7 @@ struct source {
     struct loom_source_env env; /* What the instance can do, which may be more than is in use. */
     /* The atomic limits for the rows of load() and of store(), or 0 until a call is too slow. */
     uint32_t n_rows_in_time[2];
+    uint64_t cut_off_ms[2]; /* The atomic times at which these limits were last lowered. */
     struct source_stats stats;
 
     struct index loads; /* The unfinished load jobs by key (job.h). */

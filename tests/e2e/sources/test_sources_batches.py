@@ -1,4 +1,6 @@
 """This suite tests that a healthy database is not blamed for a batch that is too large for the timeout."""
+import itertools
+
 import pytest
 
 from kit.durable import NO_SYNC
@@ -82,3 +84,20 @@ def test_one_thread_does_not_take_all_waiting_write_throughs(scene):
     service.release()
     assert [wire.reply() for wire in wires] == ["OK"] * 82
     until(lambda: total([node], "source_t_store_calls") == 4, "two more calls")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("latency_s", [0.3, 0.55])
+def test_batches_grow_again_after_a_hanging_row(scene, latency_s):
+    service = RowService(scene)
+    service.latency_s = 0.6
+    node = with_a_wal.start(scene, **NO_SYNC, **service.section(timeout="1s", threads=1))
+    service.hold("hanging")
+    assert "cannot load" in ask(node, "MGET", "t:hanging", "t:late")
+    service.latency_s, ids = latency_s, itertools.count()
+
+    def shares_a_call():
+        before = total([node], "source_t_load_calls")
+        assert ask(node, "MGET", *(f"t:{next(ids)}" for _ in range(4))) == [None] * 4
+        return total([node], "source_t_load_calls") - before <= 2
+    until(shares_a_call, "the rows of a command to share a call", 30)
