@@ -17,6 +17,7 @@ static struct job *job_new(struct source *source, struct loom_slice key)
                         .n_refs = 2,
                         .key = slice_of(memcpy(job + 1, key.data, key.len), key.len)};
     job_restart_clock(job);
+    job->created_ms = job->since_ms;
     return job;
 }
 

@@ -31,6 +31,7 @@ struct job {
     uint64_t client; /* The client that has started a load, or 0 for a refresh. */
     /* By clock_boot_ms(): the start of the job, and the time at which clients stop waiting. */
     uint64_t since_ms, until_ms;
+    uint64_t created_ms; /* Unlike since_ms, this time is never renewed. */
     uint64_t claimed_ns; /* The monotonic time just before the load's claim was sent. */
     uint64_t due_ms;     /* The time of the next poll for an outcome. */
     bool is_delayed;     /* True if the outcome exists, and waits for the fence with this id. */

@@ -248,15 +248,19 @@ static void cache_results(struct worker_thread *worker)
     requests_wake(sources.server);
 }
 
-/* renew_queued() lets the loads of a large command wait for as long as its other loads succeed. */
+/* renew_queued() lets clients wait while the database keeps answering. Only the client whose own
+ * loads are succeeding may wait without a limit. */
 static void renew_queued(struct worker_thread *worker, uint64_t client)
 {
+    uint64_t now_ms = clock_boot_ms(), limit_ms = source_queue_limit_ms(worker->source);
     struct job *job;
 
-    if (client == 0 || worker->n_answered == 0 || clock_boot_ms() < worker->due_ms) return;
-    worker->due_ms = clock_boot_ms() + RENEW_EVERY_MS;
+    if (worker->n_answered == 0 || now_ms < worker->due_ms) return;
+    worker->due_ms = now_ms + RENEW_EVERY_MS;
     TAILQ_FOREACH(job, &worker->source->queued, link)
-    if (job->client == client) job_restart_clock(job);
+    if ((client != 0 && job->client == client) ||
+        ((job->client != 0 || job->n_refs > 1) && now_ms < job->created_ms + limit_ms))
+        job_restart_clock(job);
 }
 
 static void call_load(struct worker_thread *worker, uint64_t client)

@@ -101,3 +101,14 @@ def test_batches_grow_again_after_a_hanging_row(scene, latency_s):
         assert ask(node, "MGET", *(f"t:{next(ids)}" for _ in range(4))) == [None] * 4
         return total([node], "source_t_load_calls") - before <= 2
     until(shares_a_call, "the rows of a command to share a call", 30)
+
+
+@pytest.mark.slow
+def test_clients_wait_behind_a_large_command(scene):
+    """The large command takes 4.5 s, and a load may wait for 3 s while the database is silent."""
+    node = with_a_wal.start(scene, **NO_SYNC, **slow_http(scene, threads=1, batch_max=4)[0])
+    with node.wire() as wire:
+        wire.send(command("MGET", *(f"t:absent{i}" for i in range(90))))
+        until(lambda: total([node], "source_t_load_calls") > 0, "the first load")
+        assert ask(node, "GET", "t:0") == b"old" and wire.reply() == [None] * 90
+    assert_not_blamed(node)
