@@ -15,7 +15,7 @@
 #define LEADERSHIP_CHECK_MS 100u
 #define COALESCE_MS 10u /* Write-behind pauses for this long after a batch that was not full. */
 #define SLOW_BATCH_MS 50u
-#define SHARE_ROWS_MIN 32u /* A batch of write-throughs is not divided into smaller shares. */
+#define SHARE_ROWS_MIN 32u /* A quick database gets write-throughs in shares of this size. */
 #define SPLIT_PARTS 8u     /* A batch without a result is retried in this many parts. */
 
 struct backlog_item {
@@ -30,6 +30,7 @@ struct backlog_item {
     uint16_t partition, name_bytes, batch_max;
     uint8_t list;
     bool is_former, is_stuck;
+    bool has_failed; /* True if its last attempt has failed, other than by being cut off. */
     char name[];
 };
 
@@ -248,10 +249,10 @@ static bool take_from_list(struct worker_thread *worker, enum backlog_list list,
 /* share_of_thread() leaves writes to the threads that will be free soon, because clients wait. */
 static uint32_t share_of_thread(const struct source *source)
 {
-    size_t n = source->backlog.by_name.n / source->settings.n_threads;
+    size_t n = 1 + source->backlog.by_name.n / source->settings.n_threads;
 
     if (!LIST_EMPTY(&source->idle_writers)) return 1;
-    return n > SHARE_ROWS_MIN ? (uint32_t)n : SHARE_ROWS_MIN;
+    return n > SHARE_ROWS_MIN || !source->backlog.is_quick ? (uint32_t)n : SHARE_ROWS_MIN;
 }
 
 /* A batch is as slow as its slowest row, so writes whose clients wait share one only if no other
@@ -320,6 +321,7 @@ static void release_item(struct source *source, struct backlog_item *item,
                           ? (uint16_t)((taken->worker->n_items + SPLIT_PARTS - 1) / SPLIT_PARTS)
                           : UINT16_MAX;
     item->list = taken->is_done ? BACKLOG_NEW : BACKLOG_FAILED;
+    item->has_failed = !taken->is_done && !taken->is_cut_off;
     item->taker = NULL;
     set_stuck(source, item, taken->is_stuck);
     TAILQ_INSERT_TAIL(list_of_item(source, item), item, in_list);
@@ -339,6 +341,8 @@ void backlog_release(struct worker_thread *worker)
     }
     if (has_progress) source->backlog.progress_ms = now_ms;
     if (has_unknown) source->backlog.retry_batch = 0;
+    source->backlog.is_quick =
+        now_ms - worker->items[0]->taken_ms <= source->settings.timeout_ms / SHARE_ROWS_MIN;
     if (!worker->is_retrying) {
         source->backlog.due_ms[BACKLOG_NEW] =
             worker->has_more || source_writes_through(source) ? 0 : now_ms + COALESCE_MS;
@@ -364,6 +368,23 @@ uint64_t backlog_oldest_ms(const struct source *source)
     for (uint32_t n = 0; item != NULL && n < AGE_SEARCH_MAX; n++, item = TAILQ_NEXT(item, by_age))
         if (partition_is_led(store_partition(store, item->partition))) return item->since_ms;
     return 0;
+}
+
+bool backlog_has_long_queue(const struct source *source, const struct partition *p)
+{
+    uint64_t timeout_ms = source->settings.timeout_ms;
+
+    pthread_mutex_lock(&sources.lock);
+    const struct backlog_item *item = TAILQ_FIRST(&source->backlog.by_age);
+    uint64_t now_ms = clock_boot_ms();
+
+    for (uint32_t n = 0; item != NULL && n < AGE_SEARCH_MAX; n++, item = TAILQ_NEXT(item, by_age))
+        if (item->partition == p->index && !item->has_failed) break;
+    bool has_queue = item != NULL && now_ms > item->since_ms + timeout_ms / 2 &&
+                     now_ms <= source->backlog.progress_ms + timeout_ms;
+
+    pthread_mutex_unlock(&sources.lock);
+    return has_queue;
 }
 
 bool backlog_is_stalled(const struct source *source)

@@ -46,4 +46,8 @@ bool backlog_is_moving(const struct source *source);
  * pending write. */
 void backlog_count_former(struct source *source);
 
+/* backlog_has_long_queue() returns true if writes keep ending, while a write of this locked
+ * partition has been waiting for long without a failure. It takes sources.lock itself. */
+bool backlog_has_long_queue(const struct source *source, const struct partition *p);
+
 #endif

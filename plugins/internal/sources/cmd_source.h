@@ -41,7 +41,8 @@ void verb_invalidate(const struct source_call *c);
 /* ---- cmd_store.c: the key is a pending write, and the number is its version ------------------ */
 
 /* READ returns the value of a pending write or of an outcome. After `delayed`, the next READ has
- * the token 1 and that number. Replies: a bulk string | none | delayed NUMBER */
+ * the token 1 and that number. If the text names a source, `queued` means that the write may still
+ * be waiting behind others. Replies: a bulk string | none | queued | delayed NUMBER */
 void verb_read(const struct source_call *c);
 /* RETRY precedes every attempt but the first. Replies: OK | gone */
 void verb_retry(const struct source_call *c);

@@ -6,6 +6,7 @@
 #include "core/command/call.h"
 #include "core/store/logged.h"
 #include "core/store/restore.h"
+#include "plugins/internal/sources/backlog.h"
 #include "plugins/internal/sources/cached.h"
 #include "plugins/internal/sources/claims.h"
 #include "plugins/internal/sources/cmd_source.h"
@@ -31,6 +32,15 @@ static bool delays_outcome(const struct source_call *c)
     return true;
 }
 
+/* may_be_queued() is for a missing outcome. The text names the source if its client is late. */
+static bool may_be_queued(const struct source_call *c)
+{
+    SOURCES_EACH (source)
+        if (slice_equal_text(c->text, source->name))
+            return backlog_has_long_queue(source, c->key->partition);
+    return false;
+}
+
 void verb_read(const struct source_call *c)
 {
     loom_entry *e = partition_find(c->key, STORE_PEEK);
@@ -40,7 +50,7 @@ void verb_read(const struct source_call *c)
     int rc = state_kind_of_entry(e) != STATE_NONE ? value_read(c->key->partition, e, &view) : 1;
 
     if (rc == 0) reply_bulk(c->call->reply, view.at, view.bytes);
-    else verb_reply(c, rc, "none");
+    else verb_reply(c, rc, "%s", may_be_queued(c) ? "queued" : "none");
     value_release(&view);
 }
 

@@ -24,7 +24,10 @@ static uint64_t take_confirmations(struct worker_thread *worker, bool *ret_has_e
         } else if ((item = worker_add_item(worker, job->key)) != NULL) {
             TAILQ_REMOVE(&source->confirmations, job, link);
             item->job = job;
-            item_set_command(item, "read", job->is_delayed, job->fence_id, slice_of("", 0));
+            item_set_command(item, "read", job->is_delayed, job->fence_id,
+                             slice_of_text(now_ms > job->since_ms + source->settings.timeout_ms
+                                               ? source->name
+                                               : ""));
         } else {
             wait_ms = 1;
         }
@@ -50,6 +53,12 @@ static void end_confirmation(struct work_item *item, uint64_t sent_ms)
         job->fence_id = strtoull(item->reply.data + strlen("delayed "), NULL, 10);
         job->until_ms = clock_boot_ms() + job_load_limit_ms(source);
         job->due_ms = job->fence_id == 0 ? 0 : sent_ms + worker_poll_ms(sent_ms - job->since_ms);
+        TAILQ_INSERT_TAIL(&source->confirmations, job, link);
+    } else if (item_replied(item, "queued") && job->n_refs > 1 &&
+               sent_ms < job->since_ms + source_queue_limit_ms(source)) {
+        /* The time behind other writes is no sign that the database has failed. */
+        job->until_ms = clock_boot_ms() + job_load_limit_ms(source);
+        job->due_ms = clock_boot_ms() + worker_poll_ms(sent_ms - job->since_ms);
         TAILQ_INSERT_TAIL(&source->confirmations, job, link);
     } else if (sent_ms > job->since_ms + source->settings.timeout_ms || job->n_refs == 1) {
         job_finish(job, JOB_FAILED, item->reply_type == '-' ? item->reply.data : "timed out");

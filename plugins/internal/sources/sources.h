@@ -116,6 +116,7 @@ struct source {
         uint64_t progress_ms; /* The time at which a write was last seen to be stored. */
         uint64_t due_ms[BACKLOG_LISTS];
         uint32_t next_partition, n_retrying, n_failed_retries;
+        bool is_quick; /* True if the last batch was so quick that a much larger one would fit. */
         uint32_t retry_batch; /* Retries may form batches of this size, as they keep working. */
         /* The writes of former layouts, and the dead letters that do not fit in the stream.
          * LOAD_RELAXED() needs no lock. */

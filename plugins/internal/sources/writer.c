@@ -99,7 +99,9 @@ static void set_ending_command(struct work_item *item)
         set_write_command(item, "unapplied", NOT_APPLIED);
     else if ((item->result == ITEM_ROW_BUSY || item->result == ITEM_UNAVAILABLE) &&
              (item->write.flags & PENDING_THROUGH) && item->is_first_attempt &&
-             clock_boot_ms() - item->since_ms > source->settings.timeout_ms / 2)
+             clock_boot_ms() - item->since_ms >
+                 (item->is_cut_off ? source_queue_limit_ms(source) : source->settings.timeout_ms) /
+                     2)
         set_write_command(item, "cancel", item->error);
 }
 

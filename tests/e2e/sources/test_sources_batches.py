@@ -4,7 +4,7 @@ import itertools
 import pytest
 
 from kit.durable import NO_SYNC
-from kit.modes import with_a_wal
+from kit.modes import on, replicated, with_a_wal
 from kit.row_service import RowService
 from kit.settings import ask
 from kit.source_table import Table, total
@@ -112,3 +112,26 @@ def test_clients_wait_behind_a_large_command(scene):
         until(lambda: total([node], "source_t_load_calls") > 0, "the first load")
         assert ask(node, "GET", "t:0") == b"old" and wire.reply() == [None] * 90
     assert_not_blamed(node)
+
+
+@on(with_a_wal, slow=[replicated], **NO_SYNC)
+def test_write_throughs_wait_behind_each_other(scene, start_all):
+    """Each write takes less than a third of the timeout, and all together take twice the timeout."""
+    service = RowService(scene)
+    service.latency_s = 0.3
+    nodes = start_all(**service.section(write="through", timeout="1s", threads=2, batch_max=1))
+    wires = [nodes[i % len(nodes)].wire() for i in range(14)]
+    for i, wire in enumerate(wires):
+        wire.send(command("SET", f"t:{i}", 1))
+    assert [wire.reply() for wire in wires] == ["OK"] * 14 and len(service.requests) == 14
+
+
+def test_the_threads_share_the_write_throughs_of_a_slow_database(scene):
+    """One thread would need longer than the timeout for the writes that arrive while all threads are busy."""
+    service = RowService(scene)
+    service.latency_s = 0.25
+    node = with_a_wal.start(scene, **NO_SYNC, **service.section(write="through", timeout="2s", threads=8, concurrency=1))
+    wires = [node.wire() for _ in range(24)]
+    for i, wire in enumerate(wires):
+        wire.send(command("SET", f"t:{i}", 1))
+    assert [wire.reply() for wire in wires] == ["OK"] * 24 and len(service.requests) == 24
