@@ -13,6 +13,8 @@
 #include "plugins/internal/sources/freshness.h"
 
 #define OUTCOME_SLACK_MS 10000u /* An outcome is kept for this much longer than the timeout. */
+/* A repeated LOOM.ONCE reads the outcome again, for as long as its token lives. */
+#define OUTCOME_MIN_MS 60000u
 #define CLOCK_STEP_MAX_MS 1000u
 
 /* delays_outcome() makes an outcome follow the invalidations of client-side caches, like the reply
@@ -158,6 +160,7 @@ static void end_write_through(struct ending_write *w)
     const struct source_call *c = w->c;
     const struct source *source = w->owner.source;
     bool is_retried = w->write.flags & PENDING_RETRIED;
+    uint64_t ttl_ms = source->settings.timeout_ms + OUTCOME_SLACK_MS;
     char name[STATE_HEAD_BYTES];
     struct text outcome = {0};
     struct store_key key;
@@ -180,7 +183,7 @@ static void end_write_through(struct ending_write *w)
     remove_write(w);
     if (!outcome.failed)
         state_put(&key, text_bytes(&outcome),
-                  c->call->now_ms + source->settings.timeout_ms + OUTCOME_SLACK_MS);
+                  c->call->now_ms + (ttl_ms > OUTCOME_MIN_MS ? ttl_ms : OUTCOME_MIN_MS));
     text_free(&outcome);
     verb_reply(c, 0, "OK");
 }

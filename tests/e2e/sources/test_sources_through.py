@@ -7,7 +7,7 @@ import time
 import pytest
 
 from kit.cache_cluster import pipeline
-from kit.durable import NO_SYNC
+from kit.durable import NO_SYNC, Durable
 from kit.modes import on, replicated, sharded_on_four, with_a_wal
 from kit.row_service import RowService
 from kit.settings import ask
@@ -240,3 +240,16 @@ def test_the_reply_follows_the_invalidation_of_client_caches(scene):
     finally:
         remote.process.send_signal(signal.SIGCONT)
     assert writer.reply() == "OK"
+
+
+def test_an_outcome_lives_as_long_as_a_token(scene):
+    """Only a former state database shows the outcome, from which a repeated LOOM.ONCE gets its reply for a minute."""
+    setup = Durable(scene, persistence__sync="never")
+    node = setup.start(**RowService(scene, n="1").section(write="through", timeout="5s"))
+    began = time.time()
+    assert ask(node, "LOOM.ONCE", "token", "INCR", "t:n") == 2
+    setup.stop()
+    wire = setup.start(source__state_database=14).wire()
+    assert wire.ask("SELECT", 15) == "OK"
+    outcome, = wire.ask("KEYS", "loom:{*}o*")
+    assert wire.ask("EXPIRETIME", outcome) >= began + 58
