@@ -130,7 +130,8 @@ def test_the_threads_share_the_write_throughs_of_a_slow_database(scene):
     """One thread would need longer than the timeout for the writes that arrive while all threads are busy."""
     service = RowService(scene)
     service.latency_s = 0.25
-    node = with_a_wal.start(scene, **NO_SYNC, **service.section(write="through", timeout="2s", threads=8, concurrency=1))
+    section = service.section(write="through", timeout="2s", threads=8, concurrency=1)
+    node = with_a_wal.start(scene, **NO_SYNC, **section)
     wires = [node.wire() for _ in range(24)]
     for i, wire in enumerate(wires):
         wire.send(command("SET", f"t:{i}", 1))

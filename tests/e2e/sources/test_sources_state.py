@@ -203,7 +203,7 @@ def test_a_client_cannot_change_the_letters_of_a_restore(scene, state_db):
 @pytest.mark.slow
 def test_a_restore_adopts_a_large_stream_in_parts(scene):
     service, backup = RowService(scene), scene.directory / "backup"
-    node = Durable(scene, persistence__sync="never").start(storage__max_memory="1GiB", **service.section(write="behind"))
+    node = Durable(scene, **NO_SYNC).start(storage__max_memory="1GiB", **service.section(write="behind"))
     ask_all(node.wire(), [("SET", f"t:{i}", "-" + os.urandom(50000).hex()) for i in range(100)])
     until(lambda: total([node], "source_t_dead_letters") == 100, "the letters")
     settle(node)
