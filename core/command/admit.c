@@ -9,8 +9,8 @@
 #include "core/store/pool.h"
 
 /* admit_dry_run() adds the memory that a call with COMMAND_GROWS would need now to *dry. Unless
- * call->locked, it locks the keys. It changes no data, updates no statistics and writes no reply. It
- * does not run scripts. */
+ * call->locked, it locks the keys. It changes no data, updates no statistics and writes no reply.
+ * It does not run scripts. */
 static void admit_dry_run(const struct call *call, struct dry_run *dry)
 {
     struct executor *x = call->executor;

@@ -709,6 +709,7 @@ command_api_call_run(struct command_api_call *api, uint8_t set,
     struct command_api_exit exit;
 
     exit.set = set, exit.n_polls = 0, exit.built = NULL;
+    /* cppcheck-suppress autoVariables */
     api->exit = &exit;
     if (setjmp(exit.to) != 0) return api->exit = NULL, false;
     enter(&api->public, arg);

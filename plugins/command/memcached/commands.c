@@ -460,7 +460,8 @@ static const struct loom_command definitions[] = {
      WRITES(LOOM_KEY_OVERWRITE, LOOM_CMD_NO_VALUE_READ),
      .syntax = "key data flags ttl [WITHCAS] [NEWCAS cas]",
      .summary = "Stores a memcached item.",
-     .acl.redis_commands = "set setex psetex", .acl.categories = LOOM_CATEGORY_SLOW, .no_undo_argc = LOOM_ANY_ARGC},
+     .acl.redis_commands = "set setex psetex", .acl.categories = LOOM_CATEGORY_SLOW,
+     .no_undo_argc = LOOM_ANY_ARGC},
     {.name = "mc.store", .run = run_mc_store, .arity = -5, WRITES(LOOM_KEY_UPDATE, 0),
      .syntax = "key data flags ttl [ADD | REPLACE | APPEND | PREPEND] [CAS cas] [STALE] "
                "[CREATE ttl] [MAXLEN bytes] [NEWCAS cas]",

@@ -352,9 +352,9 @@ const char *refusal_text(const struct refusal *refusal, const struct permissions
     struct loom_slice user = permissions->name, object = refusal->object;
 
     if (refusal->kind == REFUSED_TIMEOUT)
-        snprintf(
-            ret, REFUSAL_TEXT_BYTES,
-            "command timed out and had no effect: checking its permissions took longer than server.command_timeout");
+        snprintf(ret, REFUSAL_TEXT_BYTES,
+                 "command timed out and had no effect: checking its permissions took longer than "
+                 "server.command_timeout");
     else if (refusal->kind == REFUSED_PATTERN)
         snprintf(ret, REFUSAL_TEXT_BYTES,
                  "%s option of SORT denied due to insufficient ACL permissions.",

@@ -46,7 +46,8 @@ struct apply_question {
     struct loom_slice name, value; /* With APPLY_LIMITS, an empty name stands for the file. */
 };
 
-/* This is the route of the client whose question the thread is asking, and otherwise ROUTE_REMOTE. */
+/* This is the route of the client whose question the thread is asking, and otherwise
+ * ROUTE_REMOTE. */
 extern _Thread_local enum client_route apply_asking_route;
 
 struct apply_outcome {

@@ -2,8 +2,8 @@
  * addresses and credentials (config_is_protected()). config_set() enforces the decision.
  *
  * The route of a client accompanies a cluster-wide change to the other members, and each member
- * compares it with its own server.enable_protected_configs. No bundled setting is both protected and
- * cluster-wide.
+ * compares it with its own server.enable_protected_configs. No bundled setting is both protected
+ * and cluster-wide.
  *
  * Thread: any. protection_is_lifted() takes the lock of the configuration. */
 #ifndef PLUGINS_INTERNAL_COMMON_PROTECTION_H

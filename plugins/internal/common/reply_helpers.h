@@ -1,4 +1,5 @@
-/* These helpers for writing and reading replies are needed only by internal plugins. Thread: any. */
+/* These helpers for writing and reading replies are needed only by internal plugins. Thread:
+ * any. */
 #ifndef PLUGINS_INTERNAL_COMMON_REPLY_HELPERS_H
 #define PLUGINS_INTERNAL_COMMON_REPLY_HELPERS_H
 

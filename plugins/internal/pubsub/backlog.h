@@ -21,8 +21,8 @@
 /* backlog_publish() is broker_publish() for a message whose receivers need not be counted. */
 void backlog_publish(struct broker *b, enum topic_kind kind, struct loom_slice channel,
                      struct loom_slice text);
-/* backlog_flush() delivers the waiting messages, so that a client's PUBLISH cannot overtake them. It
- * returns false if they take longer than server.command_timeout. */
+/* backlog_flush() delivers the waiting messages, so that a client's PUBLISH cannot overtake them.
+ * It returns false if they take longer than server.command_timeout. */
 bool backlog_flush(struct broker *b);
 /* backlog_try_lock() takes the broker's lock, unless the thread's budget is spent, or would be by
  * the wait. backlog_charge() charges work that is done with that lock. */

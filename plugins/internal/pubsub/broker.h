@@ -9,8 +9,8 @@
  * subscription until RESET or disconnection.
  *
  * Thread: any, with broker->lock held, unless a comment states otherwise. The lock may be taken
- * while partitions are locked. Only a loop's post_lock, the backlog's lock and the lock of a peer link are taken while
- * it is held. A zeroed broker is empty. */
+ * while partitions are locked. Only a loop's post_lock, the backlog's lock and the lock of a peer
+ * link are taken while it is held. A zeroed broker is empty. */
 #ifndef PLUGINS_INTERNAL_PUBSUB_BROKER_H
 #define PLUGINS_INTERNAL_PUBSUB_BROKER_H
 
@@ -91,8 +91,8 @@ struct mailbox {
     bool posted; /* True if a callback that sends the messages is posted to the thread. */
 };
 
-/* See backlog.h. The lock comes after that of the broker, and only a loop's post_lock is taken while
- * it is held. `n`, `bytes` and `server` may be read with LOAD_RELAXED() without it. */
+/* See backlog.h. The lock comes after that of the broker, and only a loop's post_lock is taken
+ * while it is held. `n`, `bytes` and `server` may be read with LOAD_RELAXED() without it. */
 struct backlog {
     pthread_mutex_t lock;
     struct late_message *first, *last;

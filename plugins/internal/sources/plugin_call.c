@@ -271,7 +271,8 @@ static const struct work_item *best_item(const struct loom_source_batch *batch)
 }
 
 /* adjust_batch_max() doubles the limit if twice the time would still fit. A slow database may also
- * answer many rows as fast as one, which only a larger batch shows, so an old limit is raised too. */
+ * answer many rows as fast as one, which only a larger batch shows, so an old limit is raised
+ * too. */
 static void adjust_batch_max(struct worker_thread *worker)
 {
     const struct loom_source_batch *batch = &worker->batch;

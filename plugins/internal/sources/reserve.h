@@ -67,7 +67,8 @@ static inline bool reserve_applies(void)
 /* reserve_refuses() returns false if a client's command may run. Otherwise it writes the error,
  * unless `replies` is false. */
 bool reserve_refuses(struct call *call, bool replies);
-/* reserve_flush_others() implements FLUSHALL if a database with state must stay, or returns false. */
+/* reserve_flush_others() implements FLUSHALL if a database with state must stay, or returns
+ * false. */
 bool reserve_flush_others(struct call *call);
 
 #endif

@@ -196,7 +196,8 @@ static inline bool source_writes_through(const struct source *source)
     return LOAD_RELAXED(source->settings.write) == SOURCE_WRITE_THROUGH;
 }
 
-/* source_queue_limit_ms() bounds a client's wait behind others while the database keeps answering. */
+/* source_queue_limit_ms() bounds a client's wait behind others while the database keeps
+ * answering. */
 static inline uint64_t source_queue_limit_ms(const struct source *source)
 {
     return 16 * (uint64_t)source->settings.timeout_ms;

@@ -1,7 +1,6 @@
 """This suite tests zones, machines, read replicas, a change of cluster.replicas, and a cluster of 32 nodes."""
 import itertools
 import os
-import pathlib
 import shutil
 import statistics
 import threading

@@ -1,6 +1,4 @@
 """This suite tests that every kind of slow Lua code can be interrupted, and that its time and memory are bounded."""
-import os
-import pathlib
 
 import pytest
 

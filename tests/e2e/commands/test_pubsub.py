@@ -208,7 +208,8 @@ def test_a_crowd_of_receivers_causes_no_election(scene, commands):
 @pytest.mark.elections("1s")
 def test_a_flood_of_slow_messages_causes_no_election(scene):
     """Each message takes about 20 ms at the leader, and they reach it all at once when the transaction commits."""
-    cluster = Cluster(scene, server__threads=2, server__command_timeout=0, server__script_busy_after=0).start_all().calm()
+    cluster = Cluster(scene, server__threads=2, server__command_timeout=0, server__script_busy_after=0)
+    cluster.start_all().calm()
     lead(cluster, 0)
     terms = cluster.status(1)["terms"]
     listener = subscribed_to_patterns(cluster.nodes[0], ["*" + "?" * 20_000 + "b*", "end"])

@@ -88,7 +88,8 @@ NOT_SWEPT = {
 
 
 def word_of(text):
-    return b"".join(WORDS.get(part) or part.encode() for part in re.split(r"(\$(?:long|name|huge|pattern|rule|part))", text))
+    parts = re.split(r"(\$(?:long|name|huge|pattern|rule|part))", text)
+    return b"".join(WORDS.get(part) or part.encode() for part in parts)
 
 
 @functools.lru_cache(8)
@@ -274,7 +275,7 @@ def has_pattern(arguments):
 
 
 def test_the_sweep_covers_every_command(scene):
-    """A command without a key is swept by its arity. Any other needs an example, and a pattern needs a line in CALLS."""
+    """A command without a key is swept by its arity. Any other needs an example, and a pattern a line in CALLS."""
     wire, written = scene.node().wire(), set()
     for line in CALLS.strip().splitlines():
         for call in line.split("; "):

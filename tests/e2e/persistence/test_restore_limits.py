@@ -66,7 +66,8 @@ def test_everything_goes_back_into_a_running_node(scene):
     sha = wire.ask("SCRIPT", "LOAD", "return 7")
     assert wire.ask("ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", "(%R~other* +get)") == "OK"
     assert wire.ask("ACL", "SETUSER", "default", "-acl") == "OK"
-    assert "17 keys" in tool("restore", backup_of(scene, old), port=new.port)
+    tool("--user", "app", "-a", "secret", "backup", scene.directory / "backup", port=old.port)  # It holds the users.
+    assert "17 keys" in tool("restore", scene.directory / "backup", port=new.port)
     questions = [("AUTH", "app", "secret"), ("DEBUG", "DIGEST"), ("ACL", "LIST"), ("EVALSHA", sha, 0),
                  ("FCALL", "fetch", 1, "compressed"), ("PEXPIRETIME", "compressed"), ("BF.EXISTS", "bloom", 1),
                  ("SELECT", 15), ("PEXPIRETIME", "set"), ("PEXPIRETIME", "ending"), ("XPENDING", "stream", "g"),

@@ -89,7 +89,8 @@ def test_no_setting_takes_a_path_or_an_address(start_all):
     assert [name for name, row in rows.items() if row["accepts"].startswith("text of") and not row.get("protected")
             and not UNPROTECTED.fullmatch(name)] == []
     assert [name for name, row in rows.items() if row.get("protected") and UNPROTECTED.fullmatch(name)] == []
-    assert [name for name, row in rows.items() if row.get("protected") and row["live"] and "cluster" in row["scope"]] == []
+    assert [name for name, row in rows.items() if row.get("protected") and row["live"]
+            and "cluster" in row["scope"]] == []
 
 
 @modes.in_every_mode()

@@ -121,7 +121,8 @@ static int letters_each(struct letters *l, letter_visit *visit)
     return rc;
 }
 
-/* A record is "loom:{tag}", an id, a colon and the key. A retry must write the key that is listed. */
+/* A record is "loom:{tag}", an id, a colon and the key. A retry must write the key that is
+ * listed. */
 static bool record_names_key(struct loom_slice record, struct loom_slice key)
 {
     if (record.len == 0) return false;

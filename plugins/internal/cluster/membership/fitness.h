@@ -1,9 +1,10 @@
 /* Each node reports what it cannot do, and compares that with the reports of the other members. A
  * fault that affects all of them, such as a dead node, therefore changes nothing.
  *
- * - The penalty is highest if a command is stuck (forwarding/slow_command.h). It then counts the members that a node cannot reach, and then the sources that it cannot
- *   serve as a leader. A leader yields to a voter whose penalty stays lower (plan.h). The node is
- *   then on probation, and is not the preferred leader of any group.
+ * - The penalty is highest if a command is stuck (forwarding/slow_command.h). It then counts the
+ *   members that a node cannot reach, and then the sources that it cannot serve as a leader. A
+ *   leader yields to a voter whose penalty stays lower (plan.h). The node is then on probation, and
+ *   is not the preferred leader of any group.
  * - The shortfall counts the data groups that a node cannot serve, and then the databases that it
  *   cannot reach. A node withdraws from load balancers while a third of the members have a smaller
  *   shortfall. The best third thus always stays. Read replicas are compared only with each other,

@@ -103,7 +103,8 @@ struct loom_script {
 
     /* must_stop() is the part of poll() that is async-signal-safe, for a language that cannot poll
      * during a long library call. It serves no other client. The handler must not have interrupted
-     * the host. If the result is true, the script must leave the handler, call poll() and return. */
+     * the host. If the result is true, the script must leave the handler, call poll() and
+     * return. */
     bool (*must_stop)(struct loom_script *);
     /* --- 1.0 --- */
 };

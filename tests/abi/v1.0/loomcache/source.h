@@ -70,7 +70,8 @@ struct loom_source_batch {
 
     /* The call must return within this time, including the time to connect. The host cannot
      * interrupt it. After this time, waiting clients receive an error, and the thread is not
-     * available until the call returns. */
+     * available until the call returns. If the database was still answering, the host repeats the
+     * rows that fail at the end of this time, in smaller batches. */
     uint32_t timeout_ms;
 
     /* True if load() must use found_fields() instead of found(), because the section has

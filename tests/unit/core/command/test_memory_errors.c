@@ -1,7 +1,8 @@
-/* This file proves that a memory error means that nothing happened. It runs each write of tests/command-examples.txt on
- * values of every shape, in memory and with a log, and fails each allocation in turn. The outcome must be that of the
- * run without a failure, or the memory error with unchanged data and no keyspace event. It proves the same for a timeout at each poll. The environment variable
- * LOOM_EXAMPLE selects the examples that contain its text. */
+/* This file proves that a memory error means that nothing happened. It runs each write of
+ * tests/command-examples.txt on values of every shape, in memory and with a log, and fails each
+ * allocation in turn. The outcome must be that of the run without a failure, or the memory error
+ * with unchanged data and no keyspace event. It proves the same for a timeout at each poll. The
+ * environment variable LOOM_EXAMPLE selects the examples that contain its text. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>
