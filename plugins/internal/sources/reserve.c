@@ -324,9 +324,12 @@ static bool is_harmless(const struct call *call)
     uint32_t n_keys;
 
     if (strcmp(c->name, "loom.adopt") == 0) return !is_any_source_on();
-    if (strcmp(c->name, "type") == 0) return state_kind_of(call->argv[1]) == STATE_SEAL;
     if (c->shape == SHAPE_ALL_DBS || c->shape == SHAPE_TWO_DBS ||
         (c->flags & (COMMAND_PUBLISHES | COMMAND_INTERNAL)) || !(c->flags & USES_DATA))
+        return true;
+    /* loomctl asks for the type of the seal before it trusts the dead letters. */
+    if ((c->flags & COMMAND_READ) && (c->properties & PROPERTY_NO_ACCESS) &&
+        count_keys_of_kind(call, STATE_SEAL, &n_keys) == 1 && n_keys == 1)
         return true;
     return (reads_stream(c) || strcmp(c->name, "loom.discard") == 0 ||
             ((c->properties & PROPERTY_RESTORES_BACKUP) && !reserve_applies() &&
