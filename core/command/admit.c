@@ -103,7 +103,6 @@ bool admit_transaction(struct call *exec, const struct transaction *t)
     if (t->n_fingerprints == 0 && watched_changed_now(&t->watched, exec->store, exec->now_ms))
         return true; /* EXEC will abort anyway. */
     dry_run_init(&dry);
-    if (t->locks_all) partition_set_all(&set, exec->store);
     partition_set_lock(&set, exec->store, exec->now_ms); /* The wait must not count as its time. */
     bool is_in_time = admit_queued(exec, t, &dry);
 

@@ -231,7 +231,7 @@ static bool holds_former_state(struct store *store, uint8_t db, bool last_answer
     struct key_sample sample = {0};
     bool is_thorough = is_start || last_answer, is_over = false, is_complete = true;
 
-    if (is_thorough && has_seal(store, db, last_answer)) return true;
+    if (has_seal(store, db, last_answer)) return true;
     for (uint32_t i = 0; i < store_n_partitions(store) && !is_over; i++) {
         struct partition *p = store_partition(store, i);
         uint64_t cursor = 0;

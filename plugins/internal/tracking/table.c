@@ -254,7 +254,12 @@ void table_invalidate(struct tracking *t, const struct loom_slice *key, uint64_t
 
 void table_settle(struct tracking *t)
 {
-    if (t->owed_seq == 0) return;
+    const uint64_t owed_seq = t->owed_seq;
+
+    if (owed_seq == 0) return;
     invalidate_all(t, 0);
+    /* The writers have been waiting for the old number, so it must cover the new records. */
+    for (uint32_t i = 0; i < t->server->n_loops; i++)
+        if (t->mailboxes[i].ready_seq > owed_seq) t->mailboxes[i].ready_seq = owed_seq;
     invalidations_wake(t);
 }

@@ -306,6 +306,22 @@ def test_a_script_takes_its_time_after_waiting_for_an_undeclared_key(scene, paus
     assert waiter.reply() == "OK" and waiter.ask("PEXPIRETIME", high) >= began_ms + LIFE_MS + TTL_MS
 
 
+@on(sharded)
+def test_a_transaction_does_not_wait_for_another_group(start_all, pauses):
+    node = start_all(env=pauses.env, storage__max_memory="64MiB")[0]
+    holder, writer = on_each_thread(node, 2)
+    slots = [range(first, last + 1) for first, last, owner, *_ in writer.ask("CLUSTER", "SLOTS")
+             if owner[1] == node.port]
+    own = [key for key in map(key_in, range(N_PARTITIONS))
+           if any(binascii.crc_hqx(key, 0) % 16384 in each for each in slots)]
+    with pauses.at(PAUSE):
+        holder.send(command("EVAL_RO", f"redis.call('get', KEYS[1]) {STOP}", 1, own[0]))
+        pauses.wait(PAUSE)
+        calls = [("MULTI",), ("SET", own[-1], 1), ("EVAL", "return 1", 1, own[-1]), ("EXEC",)]
+        assert ask_all(writer, calls)[-1] == ["OK", 1]
+    assert holder.reply() is None
+
+
 # --- the data that a command sees ---
 
 # The script holds only the partition of its first key at the pause. It then changes keys in lower partitions.

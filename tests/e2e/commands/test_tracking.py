@@ -11,7 +11,7 @@ from kit.network import Network
 from kit.preload import preloaded
 from kit.settle import settle
 from kit.until import until
-from kit.wire import Closed, Refused, command
+from kit.wire import Closed, Refused, command, on_each_thread
 
 pytestmark = pytest.mark.races
 
@@ -145,6 +145,25 @@ def test_the_invalidation_is_there_before_the_ok(scene):
     reader, writer = Reader(node), node.wire()
     assert (b"io-thread=0" in reader.ask("CLIENT", "INFO")) != (b"io-thread=0" in writer.ask("CLIENT", "INFO"))
     comes_before_the_ok(reader, writer, 200)
+
+
+@pytest.mark.pause_points
+def test_a_write_waits_for_an_invalidation_of_all_keys(scene, pauses):
+    """The keys times the BCAST readers exceed the time budget, while the thread of another reader is stuck."""
+    node = scene.node(env=pauses.env, server__threads=2, storage__partitions=16, server__command_timeout="60s")
+    stuck, writer = on_each_thread(node, 2)
+    thread_of = lambda wire: wire.ask("CLIENT", "INFO").split(b"io-thread=")[1].split()[0]
+    crowd = [node.wire() for _ in range(300)]
+    for wire in crowd:
+        if thread_of(wire) == thread_of(writer):
+            assert wire.ask("HELLO", 3) and wire.ask("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "b") == "OK"
+    assert stuck.ask("HELLO", 3) and stuck.ask("CLIENT", "TRACKING", "ON") == "OK" and stuck.ask("GET", "{x}") is None
+    with pauses.at("pause-script-after-log"):
+        stuck.send(command("EVAL_RO", "redis.log(redis.LOG_WARNING, 'at the pause')", 1, "{y}"))
+        pauses.wait("pause-script-after-log")
+        assert writer.ask("MSET", *(word for i in range(40_000) for word in (f"b{{x}}{i}", 1)), "{x}", 1) == "OK"
+        assert writer.info()["tracking_wait_timeouts"] > 0
+    assert [b"invalidate", None] in [stuck.reply(), stuck.reply()]
 
 
 class History:

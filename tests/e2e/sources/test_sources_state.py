@@ -175,6 +175,15 @@ def test_an_operator_can_free_the_database(scene, words):
     until(lambda: wire.ask("DBSIZE") == 0, "the database to be free")
 
 
+@on(replicated)
+def test_every_member_finds_letters_among_other_keys(start_all):
+    nodes = start_all(source__state_database=14)
+    wire = nodes[0].wire()
+    ask_all(wire, [("SELECT", 15), *(("SET", i, 1) for i in range(500)), ("SELECT", 0)])
+    adopt_letters(wire, "XADD", "made", "*", "f", "v")
+    until(lambda: all("[source] state_database" in node.log() for node in nodes), "each member to protect them")
+
+
 @pytest.mark.parametrize("state_db", [15, 14])
 def test_a_client_cannot_change_the_letters_of_a_restore(scene, state_db):
     service, backup = RowService(scene), scene.directory / "backup"
