@@ -140,8 +140,8 @@ class Waits:
     def __init__(self, nodes, pauses, way):
         self.pauses, self.wire, self.way = pauses, nodes[0].wire(), way
         assert self.wire.ask("EVAL", STOP, 1, TAG) is None
-        runner, = (node for node in nodes if "at the pause" in node.log())
-        self.others = on_each_thread(runner, N_THREADS) if way == "lock" else None
+        self.runner, = (node for node in nodes if "at the pause" in node.log())
+        self.others = on_each_thread(self.runner, N_THREADS) if way == "lock" else None
         self.n_trials = N_THREADS if way == "lock" else 30  # The executor runs up to 64 commands as one batch.
 
     def run(self, trials, life_ms, expiring=()):
@@ -215,12 +215,16 @@ def one_of_each(examples, table):
 
 def sweep_expiry(waits, table, examples):
     """A key that expires during the wait must give the reply of a missing key."""
-    wrong = []
-    for trials in waits.rounds(examples):
+    # DEBUG reports on the copy of the node that it is sent to, and a follower may not have applied the script yet.
+    wrong, direct = [], Waits([waits.runner], waits.pauses, "pipeline") if waits.way == "pipeline" else waits
+    is_local = lambda example: example.names[0] == "debug"
+    rounds = [(each, trials) for each, local in ((waits, False), (direct, True))
+              for trials in each.rounds([example for example in examples if is_local(example) == local])]
+    for each, trials in rounds:
         replies = []
         for life_ms in 0, LIFE_MS:
-            prepare(waits.wire, trials)
-            replies.append(waits.run(trials, life_ms, [key for trial in trials for key in trial.keys])[1])
+            prepare(each.wire, trials)
+            replies.append(each.run(trials, life_ms, [key for trial in trials for key in trial.keys])[1])
         wrong += [f"{trial.example.text}: {late!r:.80} instead of {missing!r:.80}"
                   for trial, missing, late in zip(trials, *replies) if without_clock(missing) != without_clock(late)]
     assert not wrong, "these commands saw keys that expired while they waited:\n" + "\n".join(wrong)
