@@ -8,6 +8,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/log.h"
+#include "core/base/random.h"
 #include "core/store/lock_rule.h"
 #include "plugins/internal/cluster/group/split.h"
 #include "plugins/internal/wal/records/log_entry.h"
@@ -51,6 +52,18 @@ static void register_commands(void)
     cr_assert_eq(command_register(dedup_command_defs), 0);
 }
 
+/* The generator is seeded once per test, so that two clusters of one test get different ids. */
+static void simulate_entropy(void)
+{
+    static struct random entropy;
+    static bool is_seeded;
+    const char *seed = getenv("LOOM_KIT_SEED");
+
+    if (!is_seeded) random_seed(&entropy, seed != NULL ? strtoull(seed, NULL, 10) : 0);
+    is_seeded = true;
+    random_simulate(&entropy);
+}
+
 void kit_open(struct kit *kit, uint32_t n, struct kit_setup setup)
 {
     cr_assert_leq(n, KIT_NODES);
@@ -61,6 +74,7 @@ void kit_open(struct kit *kit, uint32_t n, struct kit_setup setup)
     lock_rule_set(may_wait_for_partition);
     kit->now_us = 1000000000;
     clock_simulate(on_clock, kit, UNIX_US);
+    simulate_entropy();
     if (getenv("LOOM_KIT_LOG") == NULL) log_level_set((enum loom_log_level)(LOOM_LOG_ERROR + 1));
     for (uint32_t i = 0; i < n; i++) {
         struct kit_node *node = &kit->nodes[i];
@@ -83,6 +97,7 @@ void kit_close(struct kit *kit)
     }
     lock_rule_set(NULL);
     clock_simulate(NULL, NULL, 0);
+    random_simulate(NULL);
 }
 
 /* ---- connections ----------------------------------------------------------------------------- */
@@ -426,6 +441,14 @@ bool kit_all_formed(struct kit *kit)
     return true;
 }
 
+/* A leader is known to all nodes a moment before it has committed an entry of its term. */
+static bool has_unready_leader(struct cluster *c)
+{
+    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++)
+        if (leader_of(c, i) == c->wal_node->self && !member_leads(cluster_group_at(c, i))) return true;
+    return false;
+}
+
 bool kit_all_led(struct kit *kit)
 {
     const uint8_t *id = NULL;
@@ -434,19 +457,11 @@ bool kit_all_led(struct kit *kit)
     for (uint32_t i = 0; i < kit->n; i++) {
         if (!kit->nodes[i].up) continue;
         cluster_view(kit->nodes[i].cluster, &view);
-        if (!view.formed || !view.quorum) return false;
+        if (!view.formed || !view.quorum || has_unready_leader(kit->nodes[i].cluster)) return false;
         if (id != NULL && memcmp(id, kit->nodes[i].cluster->id, 16) != 0) return false;
         id = kit->nodes[i].cluster->id;
     }
     return true;
-}
-
-/* A leader is known to all nodes a moment before it has committed an entry of its term. */
-static bool has_unready_leader(struct cluster *c)
-{
-    for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++)
-        if (leader_of(c, i) == c->wal_node->self && !member_leads(cluster_group_at(c, i))) return true;
-    return false;
 }
 
 bool kit_settled(struct kit *kit)
@@ -458,8 +473,7 @@ bool kit_settled(struct kit *kit)
         if (!kit->nodes[i].up) continue;
         cluster_progress(kit->nodes[i].cluster, &p);
         if (p.n_moving + p.n_unknown + p.n_off_preferred_leader + p.n_joining + p.n_leaving > 0) return false;
-        if (membership_table_epoch(kit->nodes[i].cluster) == 0 || has_unready_leader(kit->nodes[i].cluster))
-            return false;
+        if (membership_table_epoch(kit->nodes[i].cluster) == 0) return false;
     }
     return true;
 }

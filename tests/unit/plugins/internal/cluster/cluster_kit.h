@@ -7,6 +7,8 @@
  *     kit_close(&kit);
  *
  * Connections deliver data immediately and in order. Discovery reports all nodes to each node.
+ * Election timeouts and ids come from a fixed seed, so a test does the same in each run. The environment
+ * variable LOOM_KIT_SEED chooses another seed, and LOOM_KIT_LOG turns on the log of the nodes.
  */
 #ifndef TESTS_UNIT_PLUGINS_INTERNAL_CLUSTER_CLUSTER_KIT_H
 #define TESTS_UNIT_PLUGINS_INTERNAL_CLUSTER_CLUSTER_KIT_H
@@ -87,7 +89,7 @@ bool kit_becomes(struct kit *kit, bool (*is_so)(struct kit *kit), uint64_t ms);
 
 /* Of the nodes that are up: */
 bool kit_all_formed(struct kit *kit);
-bool kit_all_led(struct kit *kit); /* formed, in one cluster, and each group has a leader */
+bool kit_all_led(struct kit *kit); /* formed, in one cluster, and each group has a leader that takes writes */
 bool kit_settled(struct kit *kit); /* and every group is where the ring wants it, and led from there */
 /* kit_same_cluster - all of them belong to one, and it is the same. */
 void kit_same_cluster(struct kit *kit);
