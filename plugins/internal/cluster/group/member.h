@@ -202,9 +202,10 @@ int member_bootstrap(struct group *group, const struct raft_config *config, uint
 /* member_advance() reports durable entries to the engine, releases committed batches, and wakes a
  * worker if there is work. If queue is NULL, nothing is released. It never releases the lock. */
 void member_advance(struct submit_queue *queue, struct group *group);
-/* member_prepay() calls mem_prepay() for the worker's next step. If it returns false, the step must
- * be left for later. Otherwise the caller calls mem_prepay_end() after the step. */
-bool member_prepay(struct group *group, uint64_t bytes);
+/* member_prepay() calls mem_prepay() for the worker's next step, given the size of its input and
+ * the growth that the input declares. If it returns false, the step must be left for later.
+ * Otherwise the caller calls mem_prepay_end() after the step. */
+bool member_prepay(struct group *group, uint64_t input_bytes, uint64_t growth_bytes);
 /* member_is_drained() returns true if no batch of this leader is being executed or awaits its
  * commit. */
 bool member_is_drained(const struct group *group);

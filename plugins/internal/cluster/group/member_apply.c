@@ -267,13 +267,18 @@ static void retry_later(struct group *group)
     cluster_wake(cluster_of(group));
 }
 
-/* may_skip_wait() returns true while the data exceed their limit, as after it was lowered, but have
- * hardly grown since memory ran out. The evictions that end the shortage are among the entries. */
-static bool may_skip_wait(const struct group *group, uint64_t *start_bytes, uint64_t bytes)
+/* may_skip_wait() returns true if only the coming entries can end a shortage, and the data have
+ * hardly grown since it began. Data above their limit, as after it was lowered, need the evictions
+ * among those entries. A staged value, which is allocated in full with its first chunk, needs its
+ * other chunks and its command. Another upload would not show in the data, but declares growth. */
+static bool may_skip_wait(const struct group *group, uint64_t *start_bytes, uint64_t bytes,
+                          bool has_growth)
 {
     const struct store *store = group->wal_node->store;
+    bool continues_upload = group->stage.n > 0 && !has_growth;
 
-    if (member_installing(group->member) || !load_could_evict(store)) return false;
+    if (member_installing(group->member) || !(continues_upload || load_could_evict(store)))
+        return false;
     uint64_t used_bytes = store_used_bytes(store), least_bytes = LOAD_RELAXED(*start_bytes);
 
     if (least_bytes == 0 || used_bytes < least_bytes)
@@ -281,15 +286,29 @@ static bool may_skip_wait(const struct group *group, uint64_t *start_bytes, uint
     return used_bytes + bytes <= least_bytes + mem_limit_get().reserve_bytes / SHORTAGE_PARTS;
 }
 
-bool member_prepay(struct group *group, uint64_t bytes)
+/* discount_unstaged() keeps may_skip_wait() from counting the values that have left the stage as
+ * growth. Their memory was allocated before. */
+static void discount_unstaged(struct group *group, uint64_t staged_bytes)
 {
+    uint64_t *start_bytes = &cluster_of(group)->groups->shortage_start_bytes;
+
+    if (group->stage.bytes >= staged_bytes) return;
+    uint64_t least_bytes = LOAD_RELAXED(*start_bytes);
+
+    if (least_bytes != 0)
+        STORE_RELAXED(*start_bytes, least_bytes + staged_bytes - group->stage.bytes);
+}
+
+bool member_prepay(struct group *group, uint64_t input_bytes, uint64_t growth_bytes)
+{
+    uint64_t bytes = input_bytes + growth_bytes;
     struct memory_wait *wait = &group->member->memory_wait;
     uint64_t *start_bytes = &cluster_of(group)->groups->shortage_start_bytes;
     bool is_available = mem_is_available(bytes);
 
     if (is_available && LOAD_RELAXED(*start_bytes) != 0) STORE_RELAXED(*start_bytes, 0);
-    bool may_go_on =
-        is_available ? bytes <= MEM_STEP_BYTES : may_skip_wait(group, start_bytes, bytes);
+    bool may_go_on = is_available ? bytes <= MEM_STEP_BYTES
+                                  : may_skip_wait(group, start_bytes, bytes, growth_bytes > 0);
 
     if (may_go_on || mem_prepay(bytes, 0)) {
         wait->until_ms = 0;
@@ -340,7 +359,7 @@ static bool prepay_payload(struct group *group, uint64_t end)
         retry_later(group);
         return false;
     }
-    return member_prepay(group, bytes + log_entry_growth_bytes(start));
+    return member_prepay(group, bytes, log_entry_growth_bytes(start));
 }
 
 bool member_apply(struct submit_queue *queue, struct group *group)
@@ -354,10 +373,12 @@ bool member_apply(struct submit_queue *queue, struct group *group)
         ASSERT(group->worker.is_active && !m->is_applying);
         if (has_payload && !prepay_payload(group, end)) break;
         m->is_applying = true;
+        uint64_t staged_bytes = group->stage.bytes;
         int rc = apply_next(queue, group, end, has_payload, &error);
 
         m->is_applying = false;
         mem_prepay_end();
+        discount_unstaged(group, staged_bytes);
         if (rc == LOOM_E_BUSY && has_payload) { /* Nothing has been applied. */
             retry_later(group);
             break;

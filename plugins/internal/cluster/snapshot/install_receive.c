@@ -633,7 +633,7 @@ void install_load_step(struct group *group)
     int rc = 0;
 
     if (a->reader != NULL && group->n_partitions > 0 &&
-        !member_prepay(group, snapshot_reader_pending_bytes(a->reader))) {
+        !member_prepay(group, snapshot_reader_pending_bytes(a->reader), 0)) {
         group->member->memory_wait.jobs |= JOB_INSTALL;
         return;
     }

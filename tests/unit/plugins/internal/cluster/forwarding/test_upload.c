@@ -1,5 +1,6 @@
 /* This file tests the upload of large values in chunks before their command. These tests use 4-byte chunks. */
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/unit.h"
 #include "plugins/internal/wal/snapshot/snapshotter.h"
 #include "tests/kit/scratch.h"
@@ -89,6 +90,65 @@ Test(upload, others_pass_it_but_not_its_own_connection)
     begin(from, &passer);
     cr_assert_str_eq(answer_of(&passer, "APPEND key !"), ":1\r\n");
     all_hold("key", "!" VALUE);
+    close_all();
+}
+
+/* apply_without_memory() lets the third node, which has paused, apply its entries when the process has no memory. */
+static void apply_without_memory(uint64_t reserve_bytes)
+{
+    KIT_WHILE(&kit, group_of(third)->commit < group_of(leader)->commit);
+    cr_assert_gt(group_of(third)->stage.n, 0);
+    mem_charge(MEM_OTHER, INT64_C(1) << 36);
+    mem_limit_set(64u << 20, reserve_bytes);
+    third->has_no_worker = false;
+    kit_run(&kit, 500);
+}
+
+/* write_during_upload() pauses the third node in the middle of an upload. It writes the key "after" at the end. */
+static void write_during_upload(const char *line)
+{
+    struct asked passer;
+
+    upload_half();
+    third->has_no_worker = true;
+    begin(leader, &passer);
+    cr_assert_neq(answer_of(&passer, line)[0], '-');
+    until_answered(&kit, &asked, 1);
+    cr_assert_str_eq(answer_of(&passer, "SET after 1"), "+OK\r\n");
+}
+
+Test(upload, a_follower_does_not_wait_for_the_memory_that_its_stage_holds)
+{
+    write_during_upload("SET during 1");
+    apply_without_memory(8u << 20);
+    cr_assert(kit_has(&kit, third->index, "during") && kit_has(&kit, third->index, "key"));
+    cr_assert_not(kit_has(&kit, third->index, "after"));
+    close_all();
+}
+
+Test(upload, a_follower_still_waits_for_the_memory_of_other_large_values)
+{
+    write_during_upload("SETRANGE during 1000000 x");
+    apply_without_memory(8u << 20);
+    cr_assert_not(kit_has(&kit, third->index, "during"));
+    close_all();
+}
+
+Test(upload, a_finished_upload_does_not_count_as_growth_during_a_shortage)
+{
+    struct asked longer;
+    char line[500];
+
+    snprintf(line, sizeof line, "SET short %0300d", 0);
+    say(&asked, line);
+    begin(leader, &longer);
+    snprintf(line, sizeof line, "SET long %0480d", 0);
+    say(&longer, line);
+    KIT_WHILE(&kit, group_of(third)->stage.n < 2);
+    third->has_no_worker = true;
+    KIT_WHILE(&kit, asked.n == 0 || longer.n == 0);
+    apply_without_memory(1000); /* The data may grow by a quarter of this. */
+    cr_assert(kit_has(&kit, third->index, "short") && kit_has(&kit, third->index, "long"));
     close_all();
 }
 
