@@ -144,7 +144,7 @@ def test_only_the_subscriber_with_slow_patterns_is_closed(scene):
 
 def test_events_that_wait_for_many_patterns_keep_their_order(scene):
     """Together they take longer than a thread may match at once, so most go through the backlog."""
-    node = scene.node(server__keyspace_events="K$")
+    node = scene.node(server__keyspace_events="K$", server__command_timeout="50s")  # PUBLISH waits for all of them.
     wire, listener = node.wire(), subscribed_to_patterns(node, ["*"] + [f"*-{i}" for i in range(5000)])
     wire.send(command("MSET", *(word for i in range(2000) for word in (i, "v"))) + command("PUBLISH", "last", ""))
     assert [wire.reply(), wire.reply()] == ["OK", 1]

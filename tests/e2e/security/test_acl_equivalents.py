@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 from kit import modes, valkey, where
+from kit.cache_cluster import partitions_for_tsan
 from kit.command_table import ask_all, calls_of, entries, text
 from kit.plugins import fixture
 from kit.scene import free_port
@@ -16,7 +17,7 @@ from kit.wire import Wire
 
 EVERYTHING = {"plugins__load": fixture("options"), "plugins__commands": "options", "source_DOT_t__plugin": "http",
               "source_DOT_t__prefix": "t:", "source_DOT_t__url": "http://localhost:1/{id}",
-              "protocol_DOT_memcached__port": free_port, "protocol_DOT_memcached__database": 1}
+              "protocol_DOT_memcached__port": free_port, "protocol_DOT_memcached__database": 1, **partitions_for_tsan()}
 # Only Redis 8, Valkey 9, their modules or their Sentinel have these commands.
 IN_OTHER_SERVERS = re.compile(r"(json|bf)\..*|(sentinel|hotkeys)(\|.*)?|delex|delifeq|digest|increx|msetex|xackdel"
                               r"|xdelex|hp?(expire|expireat|expiretime|ttl)|hpersist|hgetdel|hgetex|hsetex")

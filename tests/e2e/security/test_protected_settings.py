@@ -10,6 +10,7 @@ import subprocess
 import pytest
 
 from kit import launcher, modes, where
+from kit.cache_cluster import partitions_for_tsan
 from kit.command_table import ask_all, text
 from kit.console import Console
 from kit.plugins import fixture
@@ -45,7 +46,7 @@ def with_every_plugin():
     return {**THIRD_PARTY, "plugins__load": ", ".join([*files, str(fixture("options"))]),
             "source_DOT_t__plugin": "http", "source_DOT_t__prefix": "t:",
             "source_DOT_t__url": "http://localhost:1/{id}",
-            "protocol_DOT_memcached__port": free_port, "protocol_DOT_memcached__database": 1}
+            "protocol_DOT_memcached__port": free_port, "protocol_DOT_memcached__database": 1, **partitions_for_tsan()}
 
 
 def settings(node):
