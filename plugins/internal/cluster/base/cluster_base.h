@@ -43,7 +43,7 @@ struct cluster {
     /* These are copies from the file `cluster` (cluster_file.c) that all threads may read. */
     enum bootstrap_state formed; /* Atomic. Read it with bootstrap_state(). */
     bool belongs;                /* Atomic. Read it with cluster_belongs(). */
-    uint8_t id[16];              /* Cluster id. All zeros in BOOTSTRAP_NONE. */
+    uint8_t id[16];              /* Cluster id, or zeros. Other threads read it with lock held. */
 };
 
 static inline struct group *cluster_group_at(const struct cluster *c, uint32_t i)

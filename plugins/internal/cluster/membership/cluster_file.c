@@ -185,9 +185,12 @@ void cluster_file_publish(struct cluster *c)
 
     if (file->state != CLUSTER_FILE_NOTHING && file->replicas != 0)
         STORE_RELAXED(c->settings.replicas, file->replicas);
-    /* Once this node is a member, other threads read c->id without a lock, so an unchanged id must
-     * not be rewritten. */
-    if (memcmp(c->id, id, 16) != 0) memcpy(c->id, id, 16);
+    /* Other threads read the id, which an unsafe recovery changes even in a running cluster. */
+    if (memcmp(c->id, id, 16) != 0) {
+        pthread_mutex_lock(&c->lock);
+        memcpy(c->id, id, 16);
+        pthread_mutex_unlock(&c->lock);
+    }
     STORE_RELAXED(c->membership->pristine,
                   file->state == CLUSTER_FILE_NOTHING && c->membership->wal_examined);
     /* A file with an unsupported version remains after all members were upgraded at once. */

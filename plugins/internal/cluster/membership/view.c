@@ -100,10 +100,10 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
         snprintf(ret->why, sizeof ret->why,
                  "%u of %u Raft groups have no reachable leader (the first is group %u)", n,
                  ret->n_groups + 1, first);
-    if (ret->formed) id_text(c->id, ret->id_text);
     ret->epoch = membership_table_epoch(c);
     ret->replicas = cluster_replicas(c);
     pthread_mutex_lock(&c->lock);
+    if (ret->formed) id_text(c->id, ret->id_text);
     ret->groups_wished = members_wished_groups(c->members);
     pthread_mutex_unlock(&c->lock);
     if (ret->groups_wished < wal_node_n_groups(c->wal_node))
