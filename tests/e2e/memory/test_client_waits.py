@@ -29,13 +29,24 @@ def allow_many_clients():
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
 
 
-def burst(node, n, request, n_replies=1):
+def write_then_read(wire):
+    assert wire.ask("SET", "ordinary", VALUE) == "OK" and wire.ask("GET", "ordinary") == VALUE
+
+
+def write_and_read_at_once(wire):
+    """Twenty large uploads, which take about 20 ms, can evict a new key. Only a transaction must find it."""
+    assert wire.ask("SET", "ordinary", VALUE) == wire.ask("MULTI") == "OK"
+    assert wire.ask("SET", "ordinary", VALUE) == wire.ask("GET", "ordinary") == "QUEUED"
+    assert wire.ask("EXEC") == ["OK", VALUE]
+
+
+def burst(node, n, request, n_replies=1, meanwhile=write_then_read):
     """Sends a request on each of n connections, reads only when the node has received all, and returns the replies."""
     with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(n) as threads:
         wires = [stack.enter_context(node.wire(receive_bytes=32768)) for _ in range(n)]
         list(threads.map(lambda i: wires[i].send(request(i)), range(n)))
         with node.wire() as wire:
-            assert wire.ask("SET", "ordinary", VALUE) == "OK" and wire.ask("GET", "ordinary") == VALUE
+            meanwhile(wire)
         return list(threads.map(lambda wire: [wire.reply() for _ in range(n_replies)][-1], wires))
 
 
@@ -177,11 +188,12 @@ def pops(node, wire):
 
 
 def uploads(node, wire):
-    assert burst(node, 40, lambda i: command("SET", i, b"u" * 2 * MIB)) == ["OK"] * 40
+    assert burst(node, 40, lambda i: command("SET", i, b"u" * 2 * MIB), meanwhile=write_and_read_at_once) == ["OK"] * 40
 
 
 def uploads_of_many_arguments(node, wire):
-    assert burst(node, 120, lambda i: command("RPUSH", f"list{i}", *[VALUE] * 100)) == [100] * 120
+    assert burst(node, 120, lambda i: command("RPUSH", f"list{i}", *[VALUE] * 100),
+                 meanwhile=write_and_read_at_once) == [100] * 120
 
 
 def many_ordinary_uploads(node, wire):
