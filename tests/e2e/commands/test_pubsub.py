@@ -144,9 +144,16 @@ def test_only_the_subscriber_with_slow_patterns_is_closed(scene):
 
 def test_events_that_wait_for_many_patterns_keep_their_order(scene):
     """Together they take longer than a thread may match at once, so most go through the backlog."""
-    node = scene.node(server__keyspace_events="K$", server__command_timeout="50s")  # PUBLISH waits for all of them.
-    wire, listener = node.wire(), subscribed_to_patterns(node, ["*"] + [f"*-{i}" for i in range(5000)])
-    wire.send(command("MSET", *(word for i in range(2000) for word in (i, "v"))) + command("PUBLISH", "last", ""))
+    node = scene.node(server__keyspace_events="K$")
+    wire, listener = node.wire(), subscribed_to_patterns(node, ["*"] + [f"*-{i}" for i in range(1000)])
+
+    def mset(first, end):
+        return command("MSET", *(word for i in range(first, end) for word in (i, "v")))
+
+    wire.send(mset(0, 1000))
+    assert wire.reply() == "OK"
+    assert [wire.ask("SET", i, "v") for i in range(1000, 1020)] == ["OK"] * 20  # The thread has time for these.
+    wire.send(mset(1020, 2000) + command("PUBLISH", "last", ""))
     assert [wire.reply(), wire.reply()] == ["OK", 1]
     assert [listener.reply()[2].split(b":")[-1] for _ in range(2001)] == [b"%d" % i for i in range(2000)] + [b"last"]
 
