@@ -40,10 +40,10 @@ struct cluster {
     /* The newest membership table known to this node. If the node is a member of the membership
      * group, the table is applied from that group's Raft log. Protected by lock. */
     struct members *members;
-    /* These are copies from the file `cluster` (cluster_file.c) that all threads may read. */
+    /* These are copies from the file `cluster` (cluster_file.c), for the other threads. */
     enum bootstrap_state formed; /* Atomic. Read it with bootstrap_state(). */
     bool belongs;                /* Atomic. Read it with cluster_belongs(). */
-    uint8_t id[16];              /* Cluster id, or zeros. Other threads read it with lock held. */
+    uint8_t id[16];              /* Cluster id, or zeros. Other threads hold lock to read it. */
 };
 
 static inline struct group *cluster_group_at(const struct cluster *c, uint32_t i)
