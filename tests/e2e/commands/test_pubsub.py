@@ -219,7 +219,8 @@ def test_a_flood_of_slow_messages_causes_no_election(scene):
     cluster.start_all().calm()
     lead(cluster, 0)
     terms = cluster.status(1)["terms"]
-    listener = subscribed_to_patterns(cluster.nodes[0], ["*" + "?" * 20_000 + "b*", "end"])
+    n_tokens = 1000 if "thread" in where.sanitized() else 20_000  # ThreadSanitizer matches 20 times as slowly.
+    listener = subscribed_to_patterns(cluster.nodes[0], ["*" + "?" * n_tokens + "b*", "end"])
     script = "for i = 1, 80 do redis.call('publish', ARGV[1], '') end redis.call('publish', 'end', '')"
     assert cluster.nodes[1].wire().ask("EVAL", script, 1, "k", "a" * 65_000) is None
     assert cluster.nodes[2].wire().ask("SET", "k", 1) == "OK"
