@@ -19,8 +19,8 @@ CONTAINER_BYTES, KEY_BYTES, VALUE_BYTES, N_WRITES = 1 << 30, 16, 1000, 1500000
 SETTINGS = {"loomcache": (None, "default"), "valkey-1t": (768, "`maxmemory 768mb`, `allkeys-lru`"),
             "memcached": (900, "`-m 900`")}
 # These are the files of cgroup v1 and v2: (memory limit, swap limit, value that allows no swap, count of kills).
-V1 = "memory.limit_in_bytes", "memory.memsw.limit_in_bytes", CONTAINER_BYTES, "memory.oom_control"
-V2 = "memory.max", "memory.swap.max", 0, "memory.events"
+V1 = "memory.limit_in_bytes", "memory.memsw.limit_in_bytes", "{}", "memory.oom_control"
+V2 = "memory.max", "memory.swap.max", "0", "memory.events"
 
 
 class NoContainer(Exception):
@@ -38,7 +38,7 @@ def own_cgroup():
 
 
 @contextlib.contextmanager
-def container():
+def container(size_bytes=CONTAINER_BYTES):
     """Yields the directory of a new cgroup and its file that counts kills, or raises NoContainer."""
     with contextlib.ExitStack() as cleanup:
         try:
@@ -48,9 +48,9 @@ def container():
             cleanup.callback(directory.rmdir)
             # "r+" creates no file, so an ordinary directory cannot pass for a cgroup.
             with open(directory / limit, "r+", encoding="utf8") as file:
-                file.write(str(CONTAINER_BYTES))
+                file.write(str(size_bytes))
             if first_of("/proc/meminfo", r"^SwapTotal:\s+(\d+)") != "0":
-                (directory / swap_limit).write_text(str(no_swap))
+                (directory / swap_limit).write_text(no_swap.format(size_bytes))
         except OSError as error:
             raise NoContainer(f"cannot create a memory cgroup without swap: {error}. Run as root, and with cgroup v2 "
                               "in a cgroup that passes the memory controller on to its children") from error

@@ -15,13 +15,13 @@ def progress(*words):
 def compile_tool(directory, name, suffix="", *flags):
     """Compiles NAME.c into the directory, and returns the path of the result."""
     cc, path = shlex.split(os.environ.get("CC", "cc")), os.path.join(directory, name + suffix)
-    subprocess.run([*cc, "-D_GNU_SOURCE", "-O2", *flags, "-o", path, os.path.join(HERE, name + ".c"), "-lpthread"],
-                   check=True, timeout=120)
+    subprocess.run([*cc, "-D_GNU_SOURCE", "-O2", *flags, "-o", path, os.path.join(HERE, name + ".c"), "-lpthread",
+                    "-lm"], check=True, timeout=120)
     return path
 
 
 def compile_tools(directory):
-    return [compile_tool(directory, name) for name in ("loadgen", "baseline", "fdatasync", "play")]
+    return [compile_tool(directory, name) for name in ("loadgen", "baseline", "fdatasync", "play", "replay")]
 
 
 def command_of(bench, server, op, options):
