@@ -103,10 +103,10 @@ static int64_t grow(const struct pool *pool, struct quota *q, int64_t *free, int
     return lacking;
 }
 
-/* quota_under_share() returns true if `used` is less than half of a partition's fair share. */
-static bool quota_under_share(const struct store *store, int64_t used, int64_t max)
+/* is_under_share() returns true if q has under half of a fair share, or under 3/4 with `need`. */
+static bool is_under_share(const struct quota *q, int64_t need, int64_t share)
 {
-    return used < max / store->n_partitions / 2;
+    return q->used < share / 2 || q->used + need < share / 4 * 3;
 }
 
 bool pool_uses_tier(const struct pool *pool)
@@ -241,8 +241,8 @@ int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum
                       struct loom_evict_request *request)
 {
     struct pool *pool = part->pool;
-    const struct store *store = pool->store;
     int64_t max_bytes = LOAD_RELAXED(pool->max_bytes), max_items = LOAD_RELAXED(pool->max_items);
+    uint32_t n = pool->store->n_partitions;
 
     if ((part->partition->borrows | part->partition->ignores_limit) & pool->bit)
         mode = QUOTA_BORROW;
@@ -260,13 +260,12 @@ int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum
         }
         if (lack_bytes == 0 && lack_items == 0) return 0;
         if (mode == QUOTA_EVICT && !pool_evicts(pool)) return count_refusal(part);
-        bool is_under_share =
-            (lack_bytes > 0 && quota_under_share(store, part->bytes.used, max_bytes)) ||
-            (lack_items > 0 && quota_under_share(store, part->items.used, max_items));
+        bool borrows = (lack_bytes > 0 && is_under_share(&part->bytes, bytes, max_bytes / n)) ||
+                       (lack_items > 0 && is_under_share(&part->items, items, max_items / n));
 
         request->bytes = (uint64_t)lack_bytes;
         request->items = (uint64_t)lack_items;
-        if (mode == QUOTA_EVICT && !is_under_share && !(dry_run_owed_pools & pool->bit) &&
+        if (mode == QUOTA_EVICT && !borrows && !(dry_run_owed_pools & pool->bit) &&
             evict_one(part, request))
             continue;
         if (lack_bytes > 0) borrow(pool, &part->bytes, &pool->free_bytes, lack_bytes);

@@ -5,6 +5,7 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/store/prefetch.h"
 #include "core/store/store_private.h"
 
 /* Maximum sampling rounds. Some samples are rejected because they are claimed or belong to another
@@ -50,8 +51,9 @@ static size_t search_on(struct policy *policy, loom_entry **ret, size_t n)
     return search.n;
 }
 
-static size_t policy_sample(struct policy *policy, loom_entry **ret, size_t n)
+static size_t host_sample(const struct loom_host *host, loom_entry **ret, size_t n)
 {
+    struct policy *policy = plugin_host_arg(host);
     struct partition *p = policy->partition;
     bool has_all = policy->n_items == p->stats.n_items && p->keys.flushed == 0;
     size_t kept = 0;
@@ -67,14 +69,18 @@ static size_t policy_sample(struct policy *policy, loom_entry **ret, size_t n)
     return kept > 0 || has_all ? kept : search_on(policy, ret, n);
 }
 
-static size_t host_sample(const struct loom_host *host, loom_entry **ret, size_t n)
-{
-    return policy_sample(plugin_host_arg(host), ret, n);
-}
-
 static uint64_t host_hash(const struct loom_host *host, const loom_entry *e)
 {
     return entry_hash(((struct policy *)plugin_host_arg(host))->partition, e);
+}
+
+static uint64_t host_prefetch(const struct loom_host *host, const loom_entry *e)
+{
+    struct partition *p = ((struct policy *)plugin_host_arg(host))->partition;
+    const struct store_key key = {.partition = p, .key = entry_key(p, e)};
+
+    prefetch_bucket(&key);
+    return key.key.hash;
 }
 
 static uint64_t host_charged(const struct loom_host *host, const loom_entry *e)
@@ -94,11 +100,10 @@ static void host_charge(void *arg, int64_t bytes)
 static void share_limits(struct policy *policy)
 {
     const struct pool *pool = policy->part->pool;
+    uint32_t n = pool->store->n_partitions;
 
-    policy->env.capacity_bytes =
-        (uint64_t)LOAD_RELAXED(pool->max_bytes) / pool->store->n_partitions;
-    policy->env.capacity_items =
-        (uint64_t)LOAD_RELAXED(pool->max_items) / pool->store->n_partitions;
+    policy->env.capacity_bytes = (uint64_t)LOAD_RELAXED(pool->max_bytes) / n;
+    policy->env.capacity_items = (uint64_t)LOAD_RELAXED(pool->max_items) / n;
 }
 
 static struct policy *policy_new(struct pool_part *part, const struct store_policy *choice,
@@ -126,7 +131,8 @@ static struct policy *policy_new(struct pool_part *part, const struct store_poli
                                       .used_bytes = (const uint64_t *)&part->bytes.used,
                                       .sample = host_sample,
                                       .hash = host_hash,
-                                      .memory_usage = host_charged}};
+                                      .memory_usage = host_charged,
+                                      .prefetch = host_prefetch}};
     share_limits(policy);
     rc = plugin_instance_create(choice->plugin, choice->settings, choice->n_settings, &env,
                                 &policy->instance, error);
@@ -331,7 +337,7 @@ static loom_entry *sample_victim(struct policy *policy)
 {
     loom_entry *e;
 
-    if (policy_sample(policy, &e, 1) == 1) return e;
+    if (host_sample(&policy->instance->host, &e, 1) == 1) return e;
     /* The keys of a small pool may be too rare for one search. The whole index is then searched,
      * because the pool would otherwise refuse writes or exceed its limit. */
     for (int n_ends = 0;

@@ -12,7 +12,7 @@
  *
  * Memory limit: a pool (pool.h) holds the memory that is not yet granted to a partition. A
  * partition that needs space takes it from the pool. If the pool is empty, the partition evicts its
- * own entries. If it holds less than half of its fair share, it borrows instead and the pool
+ * own entries. If it holds less than 3/4 of its fair share, it borrows instead and the pool
  * becomes negative. store_rebalance() then evicts from the largest partition before the reply is
  * sent. As a result, one large value can use nearly all memory, partitions converge to equal
  * shares, and only writes in flight can exceed the limit. For a large write, all partitions make

@@ -68,6 +68,8 @@ static void finish_writes(void)
     for (; run.n_writes_owed > 0; run.n_writes_owed--) {
         const char *reply = next_reply();
 
+        /* memcached refuses a write now and then, if it finds no victim of that size. The key then misses again. */
+        if (run.is_meta && strcmp(reply, "SERVER_ERROR out of memory storing object\r\n") == 0) continue;
         if (strcmp(reply, run.is_meta ? "HD\r\n" : "+OK\r\n") != 0) errx(1, "a write failed: %s", reply);
     }
 }

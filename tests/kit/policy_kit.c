@@ -286,6 +286,7 @@ static int overwrite(struct policy_kit *kit, loom_entry *e, uint32_t value_bytes
     if (rc < 0) return rc;
     if (new != old) e = relocate(kit, e, value_bytes);
     else e->size_flags = (e->size_flags & ~LOOM_ENTRY_VALUE_MASK) | value_bytes;
+    if (new != old && kit->ops->size_changed != NULL) kit->ops->size_changed(kit->self, e, old * 8);
     policy_kit_hit(kit, e);
     return 0;
 }

@@ -239,7 +239,8 @@ struct policy_kit *policy_kit_open(const struct loom_eviction_ops *ops, const st
                                           .capacity_items = setup->capacity_items,
                                           .sample = host_sample,
                                           .hash = host_hash,
-                                          .memory_usage = host_charged};
+                                          .memory_usage = host_charged,
+                                          .prefetch = host_hash};
     if (base == MAP_FAILED) abort();
     if (instance_start(kit, ops, setup->options, ret_why) < 0) {
         dispose(kit);

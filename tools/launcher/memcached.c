@@ -308,7 +308,6 @@ void memcached_main(int argc, char **argv)
                                               {"server.threads", "4"},
                                               {"protocol.memcached.port", "11211"},
                                               {"protocol.memcached.database", "0"},
-                                              {"eviction.policy", "lru"},
                                               {"health.port", "0"},
                                               {"exporter.plugins", ""},
                                               {"launcher.save", ""}};

@@ -1,34 +1,39 @@
-/* This plugin implements W-TinyLFU (Einziger, Friedman, Manes, ACM ToS 2017), with a window size
- * that adapts by hill climbing (Einziger, Eytan, Friedman, Manes, Middleware 2018).
+/* This plugin implements W-TinyLFU (Einziger, Friedman, Manes, ACM ToS 2017) for entries of
+ * different sizes (Einziger, Eytan, Friedman, Manes, ACM ToS 2022).
  *
- *   new -> window -> hit in the window, or more frequent than the oldest entry on probation?
+ *   new -> window -> hit in the window, or more requests per byte than the victim on probation?
  *                       no: evicted       yes: probation <-> protected
  *
- * Frequencies come from a sketch (sketch.h), which also counts evicted keys. A large window suits
- * workloads in which recency matters. After every ten accesses per entry the window size changes by
- * one step: in the same direction if the hit ratio has risen, and otherwise in the opposite
- * direction.
+ * Frequencies come from a sketch (sketch.h), which also counts evicted keys. The size of the window
+ * adapts to the workload (window.h).
  *
- * The plugin differs from the papers in two ways:
+ * The plugin differs from the papers in three ways:
  * - The lists are FIFO queues, and a hit only increments a counter in the entry. The sketch is
  *   updated and the entry is moved when an eviction finds the entry at the end of its queue.
+ * - The victim is the entry with the fewest requests per byte among the oldest few on probation.
  * - A value that was just written should stay long enough to be read. So the window has a minimum
- *   size, and only a key that was written after a miss must pass the frequency test. Any other key
- *   has not been requested yet and is always admitted. */
+ *   size, and only a key that was written after a miss is judged by its frequency. Any other key
+ *   has not been requested yet. It is always admitted, and is evicted in FIFO order. */
 #include "../common/queues.h"
 #include "sketch.h"
+#include "window.h"
 
-/* One insert moves this many entries at most, so a new window size is reached gradually. */
-#define MOVES_MAX 2
+/* One call moves this many entries out of the window at most, so a new size is reached
+ * gradually. */
+#define MOVES_MAX 16
 #define SCAN_MAX 1024 /* Most entries examined per victim. This bounds the time under the lock. */
 /* Smaller scan limit during a change of policy, which requests many victims under one lock. */
 #define SWAP_SCAN_MAX 64
-#define FAVORED_SHARE 0.8 /* Combined share of the window and the protected queue. */
-#define SLACK_PART 16u
-#define SAMPLE_PER_ENTRY 10u
-#define FIRST_STEP 0.0625
-#define STEP_DECAY 0.98
-#define RESTART_CHANGE 0.05
+#define RIVALS 2 /* The oldest entry on probation is compared with this many newer entries. */
+/* A larger difference in size does not count. Otherwise no frequency could displace small entries
+ * that are no longer used. */
+#define SIZE_RATIO_MAX 8u
+/* The window keeps this many entries if window_min allows it, even beside a huge new entry. */
+#define WINDOW_ENTRIES_MIN 4u
+/* The window may exceed its size by a sixteenth, plus 16 entries or a quarter of the cache. */
+#define SLACK_PART 16
+#define SLACK_ENTRIES 16.0
+#define SLACK_MAX 0.25
 /* A candidate with a frequency of at least WARM is admitted once in JITTER times, regardless of the
  * victim. */
 #define WARM 6u
@@ -39,46 +44,334 @@
  * miss was forgotten. */
 #define MISSES_KEPT 512u
 
-/* These flags are stored in the entry's touch byte, next to its queue number. */
-/* The entry was inserted before the sketch existed, so the insert is not counted yet. */
-#define INSERT_UNCOUNTED 0x40u
-#define NO_PRIOR_MISS 0x80u /* The entry was inserted without a preceding miss. */
+/* An entry's history is stored in its touch byte, next to its queue number. */
+#define HISTORY_MASK 0xc0u
+enum history {
+    COUNTED = 0x00,  /* The sketch has all its requests, except for the hits in the touch byte. */
+    MISSED = 0x40,   /* It was written after a miss, which the sketch has not counted yet. */
+    UNREAD = 0x80,   /* It was written without a miss, and no hit has been seen yet. */
+    HIT_ONCE = 0xc0, /* It is COUNTED, and is on probation although it had a hit in the window. */
+};
 
-enum { WINDOW, PROBATION, PROTECTED };
+enum { WINDOW, PROBATION, PROTECTED, N_QUEUES };
 
 struct wtinylfu {
     struct queues queues;
-    double window_min;
+    /* The memory usage of each queue. Claimed entries count as part of the window, in place of the
+     * new entries that will replace them. */
+    int64_t bytes[N_QUEUES];
     struct sketch sketch;
-    /* The window's share of the entries, its next change, and the hit ratio of the last sampling
-     * period. */
-    double window, step, last_ratio;
-    uint64_t n_hits, n_accesses; /* Counts for the current sampling period. */
-    uint32_t clock;              /* The partition's access count at the last insert. */
     uint32_t n_ties;
     /* True after a write that followed a miss. The next eviction may then grow the sketch by one
      * block. */
     bool may_grow;
+    struct window window;
     /* Fingerprints of recently missed keys. 0 marks an empty slot. */
     uint16_t misses[MISSES_KEPT];
 };
 
-static void option_changed(void *self, const struct loom_option *option)
+/* ---- sizes ----------------------------------------------------------------------------------- */
+
+static int64_t bytes_of(const struct wtinylfu *w, const loom_entry *e)
+{
+    return (int64_t)w->queues.env->memory_usage(w->sketch.host, e);
+}
+
+/* Sizes are in bytes. With a limit on the number of items, every entry has the size 1. */
+static bool counts_items(const struct wtinylfu *w) { return w->queues.env->capacity_items != 0; }
+
+static int64_t size_of(const struct wtinylfu *w, const loom_entry *e)
+{
+    return counts_items(w) ? 1 : bytes_of(w, e);
+}
+
+static int64_t total_size(const struct wtinylfu *w)
+{
+    if (counts_items(w)) return (int64_t)*w->queues.env->n_items;
+    return w->bytes[WINDOW] + w->bytes[PROBATION] + w->bytes[PROTECTED];
+}
+
+static int64_t main_queue_size(const struct wtinylfu *w, uint32_t queue)
+{
+    return counts_items(w) ? w->queues.lists[queue].n : w->bytes[queue];
+}
+
+/* reassign() books an entry to another queue, and returns it unlinked. */
+static loom_entry *reassign(struct wtinylfu *w, uint32_t to, loom_entry *e)
+{
+    if (queues_of(e) != to) {
+        int64_t bytes = bytes_of(w, e);
+
+        w->bytes[queues_of(e)] -= bytes;
+        w->bytes[to] += bytes;
+    }
+    queues_take(&w->queues, e);
+    e->touch = (uint8_t)((e->touch & ~QUEUES_MASK) | to << 4);
+    return e;
+}
+
+static void move(struct wtinylfu *w, uint32_t to, loom_entry *e)
+{
+    queues_push(&w->queues, to, reassign(w, to, e));
+}
+
+/* window_overflow() returns the oldest entry of the window if the newer entries fill `share` of the
+ * partition, and otherwise NULL. */
+static loom_entry *window_overflow(const struct wtinylfu *w, double share)
+{
+    uint32_t n = w->queues.lists[WINDOW].n;
+    int64_t total = total_size(w);
+    int64_t excess = total - main_queue_size(w, PROBATION) - main_queue_size(w, PROTECTED) -
+                     (int64_t)(share * (double)total);
+
+    if (excess <= 0 || n == 0 ||
+        (n <= WINDOW_ENTRIES_MIN && n <= w->window.min * (double)*w->queues.env->n_items))
+        return NULL;
+    loom_entry *e = queues_oldest(&w->queues, WINDOW);
+
+    return size_of(w, e) <= excess ? e : NULL;
+}
+
+/* ---- frequencies ----------------------------------------------------------------------------- */
+
+static enum history history_of(const loom_entry *e) { return e->touch & HISTORY_MASK; }
+static uint32_t hits_of(const loom_entry *e) { return e->touch & LOOM_TOUCH_COUNT_MASK; }
+static bool is_unread(const loom_entry *e) { return history_of(e) == UNREAD && hits_of(e) == 0; }
+
+static uint64_t hash_of(const struct wtinylfu *w, const loom_entry *e)
+{
+    return w->queues.env->hash(w->sketch.host, e);
+}
+
+/* count_requests() moves the requests that the entry has recorded into the sketch. It returns the
+ * key's frequency. */
+static uint32_t count_requests(struct wtinylfu *w, loom_entry *e, uint64_t hash)
+{
+    uint32_t n_requests = hits_of(e) + (history_of(e) == MISSED);
+
+    if (n_requests == 0) return sketch_estimate(&w->sketch, hash);
+    e->touch &= (uint8_t)~(LOOM_TOUCH_COUNT_MASK | HISTORY_MASK);
+    return sketch_count(&w->sketch, hash, n_requests);
+}
+
+/* move_hit() moves an entry that has had hits, and counts them. */
+static void move_hit(struct wtinylfu *w, uint32_t to, loom_entry *e)
+{
+    if (w->sketch.n_blocks > 0) count_requests(w, e, hash_of(w, e));
+    e->touch &= (uint8_t)~(LOOM_TOUCH_COUNT_MASK | HISTORY_MASK);
+    move(w, to, e);
+}
+
+struct rating {
+    loom_entry *e;
+    uint64_t hash, size;
+    uint32_t frequency;
+};
+
+static struct rating rate(struct wtinylfu *w, loom_entry *e)
+{
+    uint64_t hash = hash_of(w, e);
+
+    return (struct rating){e, hash, (uint64_t)size_of(w, e), count_requests(w, e, hash)};
+}
+
+/* is_better() returns true if a has more requests per byte than b. */
+static bool is_better(const struct rating *a, const struct rating *b)
+{
+    uint64_t a_size = a->size < SIZE_RATIO_MAX * b->size ? a->size : SIZE_RATIO_MAX * b->size;
+    uint64_t b_size = b->size < SIZE_RATIO_MAX * a->size ? b->size : SIZE_RATIO_MAX * a->size;
+
+    return a->frequency * b_size > b->frequency * a_size;
+}
+
+/* ---- eviction -------------------------------------------------------------------------------- */
+
+/* A single hit in the window is weak evidence, but it outranks a candidate that nobody has read. */
+static bool deserves_protection(const struct wtinylfu *w, const loom_entry *e)
+{
+    if (hits_of(e) > 0) return true;
+    const loom_entry *candidate = queues_oldest(&w->queues, WINDOW);
+
+    return history_of(e) == HIT_ONCE && candidate != NULL && is_unread(candidate);
+}
+
+/* oldest_unused() returns the oldest entry outside the window that has had no hit lately, or NULL
+ * if all entries are in the window. Each step of the scan corresponds to an earlier hit, so the
+ * amortized cost is O(1). */
+static loom_entry *oldest_unused(struct wtinylfu *w, uint32_t scan_max)
+{
+    struct queues *q = &w->queues;
+    int64_t protected_max = (int64_t)((WINDOW_SHARE_MAX - w->window.share) * (double)total_size(w));
+
+    for (uint32_t n = 0; n < scan_max; n++) {
+        loom_entry *e;
+
+        /* Large values can make the window overflow faster than its small entries leave it. */
+        if (q->lists[PROBATION].n == 0 && (e = window_overflow(w, w->window.share)) != NULL)
+            move(w, PROBATION, e);
+        bool demotes = main_queue_size(w, PROTECTED) > protected_max || q->lists[PROBATION].n == 0;
+
+        e = queues_oldest(q, demotes ? PROTECTED : PROBATION);
+        if (e == NULL) return NULL;
+        if (deserves_protection(w, e)) move_hit(w, PROTECTED, e);
+        else if (demotes) move(w, PROBATION, e);
+        else return e;
+    }
+    return queues_oldest(q, q->lists[PROBATION].n > 0 ? PROBATION : PROTECTED);
+}
+
+/* compare_rivals() replaces the victim by a worse entry among those that follow it. The better
+ * entries go to the newest end, so a victim that is spared meets other rivals next time. */
+static void compare_rivals(struct wtinylfu *w, struct rating *victim)
+{
+    for (int n = 0; n < RIVALS && victim->e->policy.link.newer != 0; n++) {
+        loom_entry *e = loom_entry_at(&w->queues.env->space, victim->e->policy.link.newer);
+
+        if (is_unread(e)) return;
+        if (deserves_protection(w, e)) {
+            move_hit(w, PROTECTED, e);
+            continue;
+        }
+        struct rating rival = rate(w, e);
+
+        if (is_better(victim, &rival)) {
+            move(w, PROBATION, victim->e);
+            *victim = rival;
+        } else if (is_better(&rival, victim)) {
+            move(w, PROBATION, e);
+        } else {
+            return;
+        }
+    }
+}
+
+/* admit() moves a candidate out of the window, and returns true. If the candidate is worse than the
+ * victim, it stays in place. */
+static bool admit(struct wtinylfu *w, loom_entry *e, const struct rating *victim)
+{
+    if (hits_of(e) > 0) {
+        /* A first hit often belongs to the same operation as the write. */
+        bool is_once = hits_of(e) == 1;
+
+        move_hit(w, is_once ? PROBATION : PROTECTED, e);
+        if (is_once) e->touch |= HIT_ONCE;
+        return true;
+    }
+    if (!is_unread(e) && w->sketch.n_blocks > 0) {
+        struct rating candidate = rate(w, e);
+        /* An unread victim has no rating. Its write counts as one request. */
+        struct rating unread = {.size = (uint64_t)size_of(w, victim->e), .frequency = 1};
+
+        if (!is_better(&candidate, victim->size != 0 ? victim : &unread) &&
+            (candidate.frequency < WARM || ++w->n_ties % JITTER != 0)) {
+            window_remember(&w->window, WINDOW_REJECTED, candidate.hash);
+            return false;
+        }
+    }
+    move(w, PROBATION, e);
+    return true;
+}
+
+/* prefetch_queue() prepares the next eviction. The oldest entry is usually in the CPU's cache,
+ * because the previous call has prefetched it. */
+static void prefetch_queue(struct wtinylfu *w, uint32_t queue)
+{
+    const struct loom_eviction_env *env = w->queues.env;
+    const loom_entry *e = queues_oldest(&w->queues, queue);
+
+    if (e == NULL || e->policy.link.newer == 0) return;
+    const loom_entry *next = loom_entry_at(&env->space, e->policy.link.newer);
+
+    __builtin_prefetch(next);
+    __builtin_prefetch(next + 2); /* The key may reach into the next cache line. */
+    /* Without a sketch, no entry is evicted from the window. */
+    if (queue == PROBATION || w->sketch.n_blocks > 0)
+        sketch_prefetch(&w->sketch, env->prefetch(w->sketch.host, e));
+}
+
+static loom_entry *claim(struct wtinylfu *w, loom_entry *e)
+{
+    if (e != NULL) reassign(w, WINDOW, e);
+    prefetch_queue(w, PROBATION);
+    prefetch_queue(w, WINDOW);
+    return e;
+}
+
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct wtinylfu *w = self;
+    bool is_swap = request->bytes == 0 && request->items == 0;
+    loom_entry *e;
+
+    if (w->may_grow && !is_swap) sketch_fit(&w->sketch, *w->queues.env->n_items);
+    w->may_grow = false;
+    w->window.horizon = w->sketch.n_lines;
+    struct rating victim = {.e = oldest_unused(w, is_swap ? SWAP_SCAN_MAX : SCAN_MAX)};
+
+    if (victim.e == NULL) return claim(w, queues_oldest(&w->queues, WINDOW));
+    if (w->sketch.n_blocks > 0 && !is_unread(victim.e)) {
+        victim = rate(w, victim.e);
+        if (queues_of(victim.e) == PROBATION) compare_rivals(w, &victim);
+    }
+    for (int n = 0; n < MOVES_MAX && (e = window_overflow(w, w->window.share)) != NULL; n++)
+        if (!admit(w, e, &victim)) return claim(w, e);
+    if (victim.size != 0) window_remember(&w->window, WINDOW_DISPLACED, victim.hash);
+    return claim(w, victim.e);
+}
+
+/* ---- the other callbacks --------------------------------------------------------------------- */
+
+static void option_changed(void *self, const struct loom_option *option)
+{
+    struct window *window = &((struct wtinylfu *)self)->window;
 
     (void)option;
-    if (w->window < w->window_min) w->window = w->window_min;
+    if (window->share < window->min) window->share = window->min;
 }
 
 static int init(void *self, const struct loom_host *host, const struct loom_eviction_env *env)
 {
+    ((struct wtinylfu *)self)->sketch.host = host;
+    option_changed(self, NULL);
+    return queues_init(self, host, env);
+}
+
+static void missed(void *self, uint64_t hash)
+{
+    ((struct wtinylfu *)self)->misses[hash % MISSES_KEPT] = window_fingerprint(hash);
+}
+
+static void missed_late(void *self, loom_entry *e, uint64_t hash)
+{
     struct wtinylfu *w = self;
 
-    w->sketch.host = host;
-    w->window = w->window_min;
-    w->step = FIRST_STEP;
-    return queues_init(self, host, env);
+    if (history_of(e) != UNREAD) return;
+    e->touch ^= UNREAD ^ MISSED;
+    w->may_grow = true;
+    window_adapt(&w->window, &w->sketch, hash, *w->queues.env->n_items);
+}
+
+static void inserted(void *self, loom_entry *e, uint64_t hash)
+{
+    struct wtinylfu *w = self;
+    double share = w->window.share;
+
+    e->touch |= UNREAD;
+    if (w->misses[hash % MISSES_KEPT] == window_fingerprint(hash)) {
+        w->misses[hash % MISSES_KEPT] = 0;
+        missed_late(w, e, hash);
+    }
+    w->bytes[WINDOW] += bytes_of(w, e);
+    queues_push(&w->queues, WINDOW, e);
+    /* Many inserts evict nothing, because values differ in size or because another partition has
+     * evicted. Without slack they would move entries to probation without the frequency test. */
+    if (w->sketch.n_blocks > 0) {
+        double slack = SLACK_ENTRIES / (double)*w->queues.env->n_items;
+
+        share += share / SLACK_PART + (slack < SLACK_MAX ? slack : SLACK_MAX);
+    }
+    for (int n = 0; n < MOVES_MAX && (e = window_overflow(w, share)) != NULL; n++)
+        move(w, PROBATION, e);
 }
 
 /* A cache line of the sketch serves eight entries. A large sketch is freed when three of four
@@ -87,156 +380,50 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
 {
     struct wtinylfu *w = self;
 
+    w->bytes[queues_of(e)] -= bytes_of(w, e);
     queues_removed(self, e, hash, why);
     if (w->sketch.n_lines > 64 && w->sketch.n_lines > *w->queues.env->n_items / 2)
         sketch_clear(&w->sketch);
 }
 
+static void size_changed(void *self, loom_entry *e, uint64_t before)
+{
+    struct wtinylfu *w = self;
+
+    w->bytes[queues_of(e)] += bytes_of(w, e) - (int64_t)before;
+}
+
 static void cleared(void *self)
 {
-    sketch_clear(&((struct wtinylfu *)self)->sketch);
+    struct wtinylfu *w = self;
+
+    for (uint32_t i = 0; i < N_QUEUES; i++) w->bytes[i] = 0;
+    sketch_clear(&w->sketch);
     queues_cleared(self);
 }
 
-/* share() returns ratio times the current number of entries, and at least 1. Sizing the queues this
- * way works for a limit in bytes too. */
-static uint32_t share(const struct wtinylfu *w, double ratio)
+static bool verify(void *self, size_t n_resident)
 {
-    uint32_t n = (uint32_t)(ratio * (double)(uint32_t)*w->queues.env->n_items);
+    const struct wtinylfu *w = self;
+    const struct loom_space *space = &w->queues.env->space;
 
-    return n > 0 ? n : 1;
-}
+    if (!queues_verify(self, n_resident)) return false;
+    for (uint32_t i = 0; i < N_QUEUES; i++) {
+        int64_t rest = w->bytes[i];
 
-static void climb(struct wtinylfu *w)
-{
-    double ratio = (double)w->n_hits / (double)w->n_accesses, change = ratio - w->last_ratio;
-    double step = change >= 0 ? w->step : -w->step;
-
-    w->window += step;
-    if (w->window < w->window_min) w->window = w->window_min;
-    if (w->window > FAVORED_SHARE) w->window = FAVORED_SHARE;
-    if (change < RESTART_CHANGE && change > -RESTART_CHANGE) w->step = step * STEP_DECAY;
-    else w->step = step > 0 ? FIRST_STEP : -FIRST_STEP;
-    w->last_ratio = ratio;
-    w->n_hits = w->n_accesses = 0;
-}
-
-static uint16_t fingerprint_of(uint64_t hash) { return (uint16_t)(hash >> 48) | 1; }
-
-static void missed(void *self, uint64_t hash)
-{
-    ((struct wtinylfu *)self)->misses[hash % MISSES_KEPT] = fingerprint_of(hash);
-}
-
-static void missed_late(void *self, loom_entry *e, uint64_t hash)
-{
-    (void)hash;
-    ((struct wtinylfu *)self)->may_grow = true;
-    e->touch &= (uint8_t)~NO_PRIOR_MISS;
-}
-
-static bool take_miss(struct wtinylfu *w, uint64_t hash)
-{
-    if (w->misses[hash % MISSES_KEPT] != fingerprint_of(hash)) return false;
-    w->misses[hash % MISSES_KEPT] = 0;
+        for (loom_ref at = w->queues.lists[i].oldest; at != 0;
+             at = loom_entry_at(space, at)->policy.link.newer)
+            rest -= bytes_of(w, loom_entry_at(space, at));
+        if (i == WINDOW && n_resident < *w->queues.env->n_items ? rest <= 0 : rest != 0)
+            return false;
+    }
     return true;
 }
 
-static void inserted(void *self, loom_entry *e, uint64_t hash)
-{
-    struct wtinylfu *w = self;
-    struct queues *q = self;
-    uint32_t window = share(w, w->window), n_accesses = *q->env->clock - w->clock;
-
-    if (take_miss(w, hash)) w->may_grow = true;
-    else e->touch |= NO_PRIOR_MISS;
-    if (w->sketch.n_blocks == 0) e->touch |= INSERT_UNCOUNTED;
-    queues_push(q, WINDOW, e);
-    /* The window may exceed its size by some slack. When values differ in size, many inserts evict
-     * nothing, and without slack they would move entries to probation without the frequency
-     * test. */
-    for (int n = 0; n < MOVES_MAX && q->lists[WINDOW].n > window + window / SLACK_PART; n++)
-        queues_move(q, PROBATION, queues_oldest(q, WINDOW));
-    w->clock = *q->env->clock;
-    if (w->sketch.n_blocks == 0 || n_accesses == 0) return;
-    sketch_count(&w->sketch, hash, 1);
-    w->n_hits += n_accesses - 1;
-    if ((w->n_accesses += n_accesses) >= SAMPLE_PER_ENTRY * *q->env->n_items) climb(w);
-}
-
-static uint64_t hash_of(const struct wtinylfu *w, const loom_entry *e)
-{
-    return w->queues.env->hash(w->sketch.host, e);
-}
-
-/* take_hits() moves the entry's hit count into the sketch. It returns true if the entry had any
- * hits. */
-static bool take_hits(struct wtinylfu *w, loom_entry *e)
-{
-    if (e == NULL || (e->touch & (LOOM_TOUCH_COUNT_MASK | INSERT_UNCOUNTED)) == 0) return false;
-    uint32_t n_hits = e->touch & LOOM_TOUCH_COUNT_MASK;
-
-    if (w->sketch.n_blocks > 0)
-        sketch_count(&w->sketch, hash_of(w, e), n_hits + ((e->touch & INSERT_UNCOUNTED) != 0));
-    e->touch &= (uint8_t)~(LOOM_TOUCH_COUNT_MASK | INSERT_UNCOUNTED);
-    return n_hits > 0;
-}
-
-/* coldest() returns the best victim outside the window, or NULL if all entries are in the window.
- * Each step of the scan corresponds to an earlier hit, so the amortized cost is O(1). */
-static loom_entry *coldest(struct wtinylfu *w, uint32_t scan_max)
-{
-    struct queues *q = &w->queues;
-    uint32_t protected_max = share(w, FAVORED_SHARE - w->window);
-
-    for (uint32_t n = 0; n < scan_max; n++) {
-        bool demotes = q->lists[PROTECTED].n > protected_max || q->lists[PROBATION].n == 0;
-        loom_entry *e = queues_oldest(q, demotes ? PROTECTED : PROBATION);
-        bool was_used = take_hits(w, e);
-
-        if (e == NULL || (!was_used && !demotes)) return e;
-        queues_move(q, was_used ? PROTECTED : PROBATION, e);
-    }
-    return queues_oldest(q, q->lists[PROBATION].n > 0 ? PROBATION : PROTECTED);
-}
-
-static bool admits(struct wtinylfu *w, loom_entry *candidate, const loom_entry *victim)
-{
-    if (take_hits(w, candidate) || (candidate->touch & NO_PRIOR_MISS)) return true;
-    uint32_t frequency = sketch_estimate(&w->sketch, hash_of(w, candidate));
-    /* This is non-zero only if coldest() reached its scan limit. */
-    uint32_t n_hits = victim->touch & LOOM_TOUCH_COUNT_MASK;
-
-    return frequency > sketch_estimate(&w->sketch, hash_of(w, victim)) + n_hits ||
-           (frequency >= WARM && ++w->n_ties % JITTER == 0);
-}
-
-static loom_entry *evict(void *self, struct loom_evict_request *request)
-{
-    struct wtinylfu *w = self;
-    struct queues *q = self;
-    uint64_t n_items = *q->env->n_items;
-    bool is_swap = request->bytes == 0 && request->items == 0;
-
-    if (w->may_grow && !is_swap) sketch_fit(&w->sketch, n_items);
-    w->may_grow = false;
-    loom_entry *candidate = queues_oldest(q, WINDOW);
-    loom_entry *victim = coldest(w, is_swap ? SWAP_SCAN_MAX : SCAN_MAX);
-    /* Victims that were already chosen but not yet removed count as part of the window, in place of
-     * the new entries that will replace them. */
-    uint64_t n_window = n_items - q->lists[PROBATION].n - q->lists[PROTECTED].n;
-
-    if (victim == NULL) return queues_take(q, candidate);
-    if (candidate == NULL || n_window < share(w, w->window)) return queues_take(q, victim);
-    if (!admits(w, candidate, victim)) return queues_take(q, candidate);
-    queues_move(q, PROBATION, candidate);
-    return queues_take(q, victim);
-}
-
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, FLOAT, "window_min", struct wtinylfu, window_min, "0.10", 0,
-                      FAVORED_SHARE,
-                      "Minimum size of the admission window, as a fraction of all entries. The "
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, FLOAT, "window_min", struct wtinylfu, window.min, "0.10", 0,
+                      WINDOW_SHARE_MAX,
+                      "Minimum size of the admission window, as a fraction of the cache. The "
                       "window keeps the newest entries even if they are not used."),
     LOOM_OPTION_END,
 };
@@ -256,7 +443,8 @@ static const struct loom_eviction_ops ops = {
     .missed = missed,
     .moved = queues_moved,
     .cleared = cleared,
-    .verify = queues_verify,
+    .verify = verify,
+    .size_changed = size_changed,
     .missed_late = missed_late,
 };
 

@@ -332,6 +332,7 @@ static int open_policy(struct miniature *m, const struct store_policy *policy, s
                                         .capacity_items = m->env.capacity_items,
                                         .sample = draw_entries,
                                         .hash = hash_of_ghost,
+                                        .prefetch = hash_of_ghost,
                                         .memory_usage = charge_of_ghost};
     if (m->ops->evict == NULL)
         return error_set(error, LOOM_E_CONFIG, "cannot simulate policy %s: it never evicts",

@@ -94,6 +94,7 @@ int stub_host_start(const struct plugin_instance *instance)
                                                       .n_items = &stub_zero,
                                                       .used_bytes = &stub_zero,
                                                       .memory_usage = no_hash,
+                                                      .prefetch = no_hash,
                                                       .sample = no_sample,
                                                       .hash = no_hash};
     /* The capacity is 0, so the backend must not access the directory of a real node. */

@@ -12,6 +12,7 @@ from collections import OrderedDict, deque
 import pytest
 
 from kit import where
+from kit.modes import in_every_mode
 from kit.wire import command
 
 POLICIES = {"lru": "LRU", "fifo": "FIFO", "sieve": "SIEVE", "s3fifo": "S3-FIFO"}
@@ -303,3 +304,20 @@ def test_memory_limit_holds(scene):
         assert wire.ask("CONFIG", "SET", "maxmemory", "2mb") == "OK"
         assert wire.ask("SET", "one", "more") == "OK"
         assert wire.ask("SET", "big", b"x" * (3 << 20)).startswith("OOM ")
+
+
+@in_every_mode(storage__max_memory="4MiB")
+def test_keys_that_are_read_outlive_a_flood_of_writes(start, mode):
+    def ask_all(name, prefix, n, *more):
+        replies = []
+        for i in range(0, n, 50):
+            wire.send(b"".join(command(name, f"{prefix}{j}", *more) for j in range(i, i + 50)))
+            replies += [wire.reply() for _ in range(50)]
+        return replies
+
+    value, n_flood = b"v" * 1000, 5000 * (3 if mode.name in ("sharded", "cache_mode") else 1)
+    with start().wire() as wire:
+        assert set(ask_all("SET", "old", n_flood, value) + ask_all("SET", "read", 200, value)) == {"OK"}
+        assert [set(ask_all("GET", "read", 200)) for _ in range(3)] == [{value}] * 3
+        assert set(ask_all("SET", "new", n_flood, value)) == {"OK"}
+        assert set(ask_all("GET", "old", 200)) == {None} and set(ask_all("GET", "read", 200)) == {value}

@@ -49,7 +49,7 @@ def listening_ports(pid):
 def test_options(scene):
     for line, expected in [
             ("", {PORT: "11211", "server.port": "0", "server.bind": "*", "storage.max_memory": "64MiB",
-                  "eviction.policy": "lru", "server.max_clients": "1024", "server.persistence_enabled": None}),
+                  "eviction.policy": None, "server.max_clients": "1024", "server.persistence_enabled": None}),
             ("-m 2048m -c4096 -t 8 -I 5m -U 0 -v -p 1", {
                 "storage.max_memory": "2048MiB", "server.max_clients": "4096", "server.threads": "8", ITEM_MAX: "5MiB",
                 PORT: "1", "log.level": None}),
@@ -98,6 +98,16 @@ def test_the_node_is_a_cache_with_one_port(scene):
     assert listening_ports(node.process.pid) == {node.port}
     node.stop()
     assert {path.stem for path in scene.directory.iterdir()} == {"out", "err"}
+
+
+def test_sessions_outlive_large_pages(scene):
+    node = start(scene, "-l 127.0.0.1 -m 16")
+    read_sessions = b"".join(b"mg session%d\r\n" % i for i in range(500))
+    exchange(node.port, b"".join(b"ms session%d 300 q\r\n%s\r\n" % (i, bytes(300)) for i in range(500)))
+    assert exchange(node.port, read_sessions * 3) == b"HD\r\n" * 1500
+    assert exchange(node.port, b"".join(b"mg page%d q\r\nms page%d 30000 q\r\n%s\r\n" % (i, i, bytes(30000))
+                                        for i in range(1000))) == b""
+    assert exchange(node.port, read_sessions) == b"HD\r\n" * 500
 
 
 def test_logins(scene):

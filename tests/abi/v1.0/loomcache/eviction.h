@@ -111,6 +111,10 @@ struct loom_eviction_env {
      * allocation size class, plus a large value or an object that is stored elsewhere. A size-aware
      * policy must use this function instead of loom_entry_bytes(). */
     uint64_t (*memory_usage)(const struct loom_host *host, const loom_entry *e);
+
+    /* prefetch() returns the same as hash(), and also prefetches the part of the key index that an
+     * eviction of e would read. A policy that knows its next victim saves a cache miss with it. */
+    uint64_t (*prefetch)(const struct loom_host *host, const loom_entry *e);
     /* --- 1.0 --- */
 };
 
