@@ -72,47 +72,38 @@ static void halve_some(struct sketch *s)
     }
 }
 
-static uint32_t least_count(const uint64_t *line, uint64_t hash)
+void sketch_count(struct sketch *s, uint64_t hash, uint32_t n_uses)
 {
+    uint64_t *line = line_of(s, hash), most = 0;
+
+    if (line == NULL) return;
+    for (uint32_t row = 0; row < ROWS; row++) {
+        uint64_t *word = &line[word_of(hash, row)];
+        uint64_t headroom = ~*word >> shift_of(hash, row) & COUNT_MAX;
+        uint64_t added = n_uses < headroom ? n_uses : headroom;
+
+        *word += added << shift_of(hash, row);
+        if (added > most) most = added;
+    }
+    if ((s->n_counted += most) >= s->period && s->n_to_halve == 0) {
+        s->n_counted /= 2;
+        s->n_to_halve = s->n_lines;
+    }
+    halve_some(s);
+}
+
+uint32_t sketch_estimate(const struct sketch *s, uint64_t hash)
+{
+    const uint64_t *line = line_of(s, hash);
     uint32_t least = COUNT_MAX;
 
+    if (line == NULL) return 0;
     for (uint32_t row = 0; row < ROWS; row++) {
         uint32_t count = line[word_of(hash, row)] >> shift_of(hash, row) & COUNT_MAX;
 
         if (count < least) least = count;
     }
     return least;
-}
-
-/* No counter is raised above the key's new estimate, which keeps the errors of other keys low. This
- * is the conservative update of Estan and Varghese, SIGCOMM 2002. */
-uint32_t sketch_count(struct sketch *s, uint64_t hash, uint32_t n_uses)
-{
-    uint64_t *line = line_of(s, hash);
-
-    if (line == NULL) return 0;
-    uint32_t old = least_count(line, hash);
-    uint32_t goal = old + n_uses < COUNT_MAX ? old + n_uses : COUNT_MAX;
-
-    for (uint32_t row = 0; row < ROWS; row++) {
-        uint64_t *word = &line[word_of(hash, row)];
-        uint32_t count = *word >> shift_of(hash, row) & COUNT_MAX;
-
-        *word += (uint64_t)(count < goal ? goal - count : 0) << shift_of(hash, row);
-    }
-    if ((s->n_counted += goal - old) >= s->period && s->n_to_halve == 0) {
-        s->n_counted /= 2;
-        s->n_to_halve = s->n_lines;
-    }
-    halve_some(s);
-    return goal;
-}
-
-uint32_t sketch_estimate(const struct sketch *s, uint64_t hash)
-{
-    const uint64_t *line = line_of(s, hash);
-
-    return line != NULL ? least_count(line, hash) : 0;
 }
 
 void sketch_prefetch(const struct sketch *s, uint64_t hash)

@@ -26,8 +26,7 @@ struct sketch {
  * greatly from the current size, it first discards all counts. */
 void sketch_fit(struct sketch *sketch, uint64_t n_entries);
 void sketch_clear(struct sketch *sketch);
-/* sketch_count() adds uses of a key, and returns its new estimate. */
-uint32_t sketch_count(struct sketch *sketch, uint64_t hash, uint32_t n_uses);
+void sketch_count(struct sketch *sketch, uint64_t hash, uint32_t n_uses);
 uint32_t sketch_estimate(const struct sketch *sketch, uint64_t hash);
 void sketch_prefetch(const struct sketch *sketch, uint64_t hash);
 

@@ -47,10 +47,10 @@
 /* An entry's history is stored in its touch byte, next to its queue number. */
 #define HISTORY_MASK 0xc0u
 enum history {
-    COUNTED = 0x00,  /* The sketch has all its requests, except for the hits in the touch byte. */
-    MISSED = 0x40,   /* It was written after a miss, which the sketch has not counted yet. */
-    UNREAD = 0x80,   /* It was written without a miss, and no hit has been seen yet. */
-    HIT_ONCE = 0xc0, /* It is COUNTED, and is on probation although it had a hit in the window. */
+    COUNTED = 0x00,    /* The sketch has all its requests, except for the hits in the touch byte. */
+    MISSED = 0x40,     /* It was written after a miss, which the sketch has not counted yet. */
+    UNREAD = 0x80,     /* It was written without a miss, and no hit has been seen yet. */
+    USED_EARLY = 0xc0, /* It is COUNTED, and is on probation with hits only in the window. */
 };
 
 enum { WINDOW, PROBATION, PROTECTED, N_QUEUES };
@@ -143,15 +143,14 @@ static uint64_t hash_of(const struct wtinylfu *w, const loom_entry *e)
     return w->queues.env->hash(w->sketch.host, e);
 }
 
-/* count_requests() moves the requests that the entry has recorded into the sketch. It returns the
- * key's frequency. */
-static uint32_t count_requests(struct wtinylfu *w, loom_entry *e, uint64_t hash)
+/* count_requests() moves the requests that the entry has recorded into the sketch. */
+static void count_requests(struct wtinylfu *w, loom_entry *e, uint64_t hash)
 {
     uint32_t n_requests = hits_of(e) + (history_of(e) == MISSED);
 
-    if (n_requests == 0) return sketch_estimate(&w->sketch, hash);
+    if (n_requests == 0) return;
     e->touch &= (uint8_t)~(LOOM_TOUCH_COUNT_MASK | HISTORY_MASK);
-    return sketch_count(&w->sketch, hash, n_requests);
+    sketch_count(&w->sketch, hash, n_requests);
 }
 
 /* move_hit() moves an entry that has had hits, and counts them. */
@@ -172,7 +171,12 @@ static struct rating rate(struct wtinylfu *w, loom_entry *e)
 {
     uint64_t hash = hash_of(w, e);
 
-    return (struct rating){e, hash, (uint64_t)size_of(w, e), count_requests(w, e, hash)};
+    count_requests(w, e, hash);
+    uint32_t frequency = sketch_estimate(&w->sketch, hash);
+
+    /* The hits may be older than the sketch. */
+    if (frequency == 0 && history_of(e) == USED_EARLY) frequency = 1;
+    return (struct rating){e, hash, (uint64_t)size_of(w, e), frequency};
 }
 
 /* is_better() returns true if a has more requests per byte than b. */
@@ -186,13 +190,13 @@ static bool is_better(const struct rating *a, const struct rating *b)
 
 /* ---- eviction -------------------------------------------------------------------------------- */
 
-/* A single hit in the window is weak evidence, but it outranks a candidate that nobody has read. */
+/* Hits in the window are weak evidence, but they outrank a candidate that nobody has read. */
 static bool deserves_protection(const struct wtinylfu *w, const loom_entry *e)
 {
     if (hits_of(e) > 0) return true;
     const loom_entry *candidate = queues_oldest(&w->queues, WINDOW);
 
-    return history_of(e) == HIT_ONCE && candidate != NULL && is_unread(candidate);
+    return history_of(e) == USED_EARLY && candidate != NULL && is_unread(candidate);
 }
 
 /* oldest_unused() returns the oldest entry outside the window that has had no hit lately, or NULL
@@ -250,11 +254,9 @@ static void compare_rivals(struct wtinylfu *w, struct rating *victim)
 static bool admit(struct wtinylfu *w, loom_entry *e, const struct rating *victim)
 {
     if (hits_of(e) > 0) {
-        /* A first hit often belongs to the same operation as the write. */
-        bool is_once = hits_of(e) == 1;
-
-        move_hit(w, is_once ? PROBATION : PROTECTED, e);
-        if (is_once) e->touch |= HIT_ONCE;
+        /* Hits soon after a write often belong to one burst, and say little about later ones. */
+        move_hit(w, PROBATION, e);
+        e->touch |= USED_EARLY;
         return true;
     }
     if (!is_unread(e) && w->sketch.n_blocks > 0) {

@@ -128,6 +128,22 @@ Test(eviction_wtinylfu, keys_that_were_read_in_the_window_outlive_a_flood_of_wri
     }
 }
 
+Test(eviction_wtinylfu, keys_that_were_read_in_the_window_outlive_a_scan)
+{
+    for (int has_sketch = 0; has_sketch < 2; has_sketch++) {
+        struct policy_kit *kit = open_with(NULL);
+
+        if (has_sketch) ask_for(kit, 0, 2 * CAPACITY);
+        else write_unasked(kit, 0, 2 * CAPACITY);
+        write_unasked(kit, FAR, 300);
+        for (int i = 0; i < 3; i++) ask_for(kit, FAR, 300);
+        write_unasked(kit, 2 * FAR, CAPACITY / 5);
+        ask_for(kit, 3 * FAR, 2 * CAPACITY);
+        cr_expect_geq(n_there(kit, FAR, 300), 270, "case %d: %lu", has_sketch, n_there(kit, FAR, 300));
+        close_policy(kit);
+    }
+}
+
 /* A window of a tenth of the entries would have space for all large values. */
 Test(eviction_wtinylfu, many_small_keys_in_use_outlive_large_values)
 {
