@@ -20,6 +20,10 @@
 /* A rejected key with more requests belongs to a loop that is longer than the cache. A larger
  * window would not help it, and would take the hits of the other keys of the loop. */
 #define WINDOW_FREQUENCY_MAX 2u
+/* After this many new keys without a miss, each further one shrinks the window, so that the
+ * protected queue has space for the keys in use. */
+#define WINDOW_FLOOD_WRITES 64u
+#define WINDOW_FLOOD_STEP_ENTRIES 4.0
 
 enum window_reason {
     WINDOW_REJECTED,  /* The key was evicted from the window. */
@@ -30,6 +34,7 @@ struct window {
     double share, min; /* The window's fraction of the cache, and its lower bound. */
     /* The number of evictions for which a shadow queue remembers a key, on average. */
     uint32_t horizon;
+    uint32_t n_unread; /* The number of new keys since the last one that followed a miss. */
     uint16_t shadows[2][WINDOW_SLOTS]; /* Fingerprints of keys. 0 marks an empty slot. */
 };
 
@@ -57,20 +62,32 @@ static inline bool window_forget(struct window *w, enum window_reason why, uint6
     return true;
 }
 
-/* window_adapt() reports a miss in a cache that has n_entries, which must not be 0. */
-static inline void window_adapt(struct window *w, const struct sketch *sketch, uint64_t hash,
-                                uint64_t n_entries)
+static inline void window_resize(struct window *w, double by_entries, uint64_t n_entries)
+{
+    w->share += by_entries / (double)n_entries;
+    if (w->share > WINDOW_SHARE_MAX) w->share = WINDOW_SHARE_MAX;
+    if (w->share < w->min) w->share = w->min;
+}
+
+/* These two functions report a new key in a cache that now has n_entries. It was written after a
+ * miss, or without one. */
+static inline void window_note_miss(struct window *w, const struct sketch *sketch, uint64_t hash,
+                                    uint64_t n_entries)
 {
     int direction = window_forget(w, WINDOW_REJECTED, hash) &&
                     sketch_estimate(sketch, hash) <= WINDOW_FREQUENCY_MAX;
-
-    direction -= window_forget(w, WINDOW_DISPLACED, hash);
-    if (direction == 0) return;
     double keys_per_sample = w->horizon > WINDOW_SLOTS ? (double)w->horizon / WINDOW_SLOTS : 1;
 
-    w->share += direction * WINDOW_STEP_ENTRIES * keys_per_sample / (double)n_entries;
-    if (w->share > WINDOW_SHARE_MAX) w->share = WINDOW_SHARE_MAX;
-    if (w->share < w->min) w->share = w->min;
+    w->n_unread = 0;
+    direction -= window_forget(w, WINDOW_DISPLACED, hash);
+    if (direction != 0)
+        window_resize(w, direction * WINDOW_STEP_ENTRIES * keys_per_sample, n_entries);
+}
+
+static inline void window_note_write(struct window *w, uint64_t n_entries)
+{
+    if (w->n_unread < WINDOW_FLOOD_WRITES) w->n_unread++;
+    else if (w->share > w->min) window_resize(w, -WINDOW_FLOOD_STEP_ENTRIES, n_entries);
 }
 
 #endif

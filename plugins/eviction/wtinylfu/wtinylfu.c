@@ -350,7 +350,7 @@ static void missed_late(void *self, loom_entry *e, uint64_t hash)
     if (history_of(e) != UNREAD) return;
     e->touch ^= UNREAD ^ MISSED;
     w->may_grow = true;
-    window_adapt(&w->window, &w->sketch, hash, *w->queues.env->n_items);
+    window_note_miss(&w->window, &w->sketch, hash, *w->queues.env->n_items);
 }
 
 static void inserted(void *self, loom_entry *e, uint64_t hash)
@@ -362,6 +362,8 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
     if (w->misses[hash % MISSES_KEPT] == window_fingerprint(hash)) {
         w->misses[hash % MISSES_KEPT] = 0;
         missed_late(w, e, hash);
+    } else {
+        window_note_write(&w->window, *w->queues.env->n_items);
     }
     w->bytes[WINDOW] += bytes_of(w, e);
     queues_push(&w->queues, WINDOW, e);

@@ -222,10 +222,10 @@ Test(eviction_wtinylfu, one_huge_value_does_not_end_the_protection_of_the_newest
     close_policy(kit);
 }
 
-/* Each key is requested twice. The second request comes after up to 0.3 times the capacity of new keys. */
-static double second_requests_missed(struct policy_kit *kit, uint64_t first, uint64_t n)
+/* Each new key is followed by a request for one of the last `span` keys. It returns the miss ratio of the latter. */
+static double second_requests_missed(struct policy_kit *kit, uint64_t first, uint64_t n, uint64_t span)
 {
-    uint64_t random = 1, n_misses = 0, span = CAPACITY * 3 / 10;
+    uint64_t random = 1, n_misses = 0;
 
     for (uint64_t key = first + span; key < first + span + n; key++) {
         ask_for(kit, key, 1);
@@ -238,8 +238,8 @@ Test(eviction_wtinylfu, the_window_grows_for_recent_keys_within_a_few_requests_p
 {
     struct policy_kit *kit = full_of_favourites(NULL);
 
-    second_requests_missed(kit, FAR, 3 * CAPACITY);
-    cr_expect_lt(second_requests_missed(kit, FAR + 3 * CAPACITY, CAPACITY), 0.02);
+    second_requests_missed(kit, FAR, 3 * CAPACITY, CAPACITY * 3 / 10);
+    cr_expect_lt(second_requests_missed(kit, FAR + 3 * CAPACITY, CAPACITY, CAPACITY * 3 / 10), 0.02);
     close_policy(kit);
 }
 
@@ -256,4 +256,15 @@ Test(eviction_wtinylfu, the_window_stays_small_for_a_loop_that_almost_fits)
         cr_expect_gt(n_keys - ask_for(kit, 0, n_keys), CAPACITY * 7 / 10, "a loop of %u %%", percents[i]);
         close_policy(kit);
     }
+}
+
+Test(eviction_wtinylfu, a_large_window_shrinks_during_a_flood_of_writes)
+{
+    struct policy_kit *kit = open_with(NULL);
+
+    second_requests_missed(kit, 3 * FAR, 10 * CAPACITY, CAPACITY * 7 / 10);
+    for (int i = 0; i < 3; i++) ask_for(kit, FAR, CAPACITY / 2);
+    write_unasked(kit, 2 * FAR, 5 * CAPACITY);
+    cr_expect_geq(n_there(kit, FAR, CAPACITY / 2), CAPACITY / 2 - 5);
+    close_policy(kit);
 }
