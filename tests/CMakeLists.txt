@@ -255,6 +255,7 @@ if(NOT LOOM_UNITY AND NOT LOOM_SANITIZE) # These checks read the symbols of each
 endif()
 loom_test(arch_command_names "static;quick" 60 ${here}/arch/command_names.py ${PROJECT_BINARY_DIR})
 loom_test(bench_chart "static;quick" 60 ${here}/bench/chart --check)
+loom_test(bench_selftest "static;quick" 60 ${here}/bench/selftest)
 loom_test(mutation_table "static;quick" 60 ${here}/mutation/raft --table)
 loom_test(mutation_table_cache "static;quick" 60 ${here}/mutation/cache --table)
 loom_test(mutation_table_effects "static;quick" 60 ${here}/mutation/effects --table)

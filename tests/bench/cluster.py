@@ -27,10 +27,11 @@ import urllib.error
 import urllib.request
 
 import load
+import pauses
 import servers
 from durable import NO_DISK, close_disk, discard, file_system, open_disk
 from load import progress
-from measure import fill, ratios, rounds_of
+from measure import fill, paced_rounds, ratios, rounds_of
 from report import at_least, at_most, median, table
 from servers import Server
 
@@ -191,6 +192,8 @@ def replicated_set(bench):
     ways, groups = {"loomcache": (ours, None)}, [ours]
     if servers.find("valkey-1t"):
         groups.append(valkey(bench))
+        # Replicas that are online acknowledge nothing for up to a second, which would lower the common rate.
+        load.run(bench, groups[-1], "set", count=1000, after="WAITAOF 1 2 30000")
         ways["valkey, WAIT 1"] = groups[-1], "WAIT 1 5000"
         ways["valkey, WAITAOF 1 1"] = groups[-1], "WAITAOF 1 1 5000"
     if servers.find("etcd"):
@@ -199,20 +202,25 @@ def replicated_set(bench):
     runners = [Way(name, group, after) for name, (group, after) in ways.items()]
     for connections in CONNECTIONS:
         progress(f"cluster, SET, {connections} connections: {o.rounds} rounds of {o.seconds} s x {len(runners)}")
-        got = rounds_of(runners, o.rounds, lambda way, i, c=connections: load.run(
-            bench, way.group, "set", connections=c, threads=o.client_threads, keys=100000,
-            seconds=o.seconds, seed=i + 1, after=way.after))
+
+        def one(way, i, rate=None, connections=connections):
+            return load.run(bench, way.group, "set", connections=connections, threads=o.client_threads, keys=100000,
+                            seconds=o.seconds, seed=i + 1, after=way.after, rate=rate)
+        got = rounds_of(runners, o.rounds, one)
+        paced, rate = paced_rounds(runners, got, one)
         for peer, target in (("etcd", ETCD_TARGETS[connections]), ("valkey, WAITAOF 1 1", WAITAOF_TARGET),
                              ("valkey, WAIT 1", WAIT_TARGET)):
             if peer in got:
                 ratio = median(ratios(got, "loomcache", peer, "rps"))
-                rows.append([f"{connections} connections, against {peer}", f"{ratio:.2f}",
-                             *at_least(ratio, target),
-                             f"{median(ratios(got, 'loomcache', peer, 'p99')):.2f}"])
-        details += f"{connections} connections:\n\n" + table(
-            ["server", "SETs/s", "p50 µs", "p99 µs", "CPU µs per op, all nodes"],
-            [[name] + [f"{median([r[f] for r in results]):.0f}" for f in ("rps", "p50", "p99", "cpu")]
-             for name, results in got.items()])
+                case = pauses.marked(f"{connections} connections, against {peer}; p99 at {rate}",
+                                     *(each[name] for each in (got, paced) for name in ("loomcache", peer)))
+                rows.append([case, f"{ratio:.2f}", *at_least(ratio, target),
+                             f"{median(ratios(paced, 'loomcache', peer, 'p99')):.2f}"])
+        details += f"{connections} connections; latencies at {rate}:\n\n" + table(
+            ["server", "SETs/s", "CPU µs per op, all nodes", "p50 µs", "p99 µs"],
+            [[pauses.marked(name, got[name], paced[name])]
+             + [f"{median([r[f] for r in each[name]]):.0f}"
+                for each, f in ((got, "rps"), (got, "cpu"), (paced, "p50"), (paced, "p99"))] for name in got])
     for group in groups:
         group.discard()
     return ("64-byte values, pipeline 1; three nodes of each server.\n\n"
@@ -226,12 +234,12 @@ class Way:
 
 # ---- get ----
 
-def run_get(bench, server, i):
+def run_get(bench, server, i, rate=None):
     if "at the leader" in server.name:
         to_leader(server)  # Leadership may have moved to the preferred node.
     o = bench.options
     return load.run(bench, server, "get", connections=50, threads=o.client_threads, keys=100000,
-                    seconds=o.seconds, seed=i + 1)
+                    seconds=o.seconds, seed=i + 1, rate=rate)
 
 
 def replicated_get(bench):
@@ -245,16 +253,18 @@ def replicated_get(bench):
         fill(bench, server, 100000, 16, 64)
     progress(f"cluster, GET: {o.rounds} rounds of {o.seconds} s x {len(measured)}")
     got = rounds_of(measured, o.rounds, lambda server, i: run_get(bench, server, i))
+    paced, rate = paced_rounds(measured, got, lambda server, i, rate: run_get(bench, server, i, rate))
     discard(alone)
     for group in measured[1:]:
         group.discard()
     rows = []
     for name, results in got.items():
         ratio = median(ratios(got, name, "one node", "cpu"))
-        rows.append([name] + [f"{median([r[f] for r in results]):.{digits}f}" for f, digits in
-                              (("cpu", 2), ("rps", 0), ("p50", 0), ("p99", 0))]
+        columns = (results, "cpu", 2), (results, "rps", 0), (paced[name], "p50", 0), (paced[name], "p99", 0)
+        rows.append([pauses.marked(name, results, paced[name])]
+                    + [f"{median([r[f] for r in each]):.{digits}f}" for each, f, digits in columns]
                     + [f"{ratio:.2f}", *at_most(ratio, GET_TARGETS.get(name))])
-    return ("50 connections, pipeline 1, 64-byte values, 100,000 keys.\n\n"
+    return (f"50 connections, pipeline 1, 64-byte values, 100,000 keys; latencies at {rate}.\n\n"
             + table(["case", "CPU µs per op, all nodes", "GETs/s", "p50 µs", "p99 µs", "CPU ratio to one node",
                      "target", "met"], rows))
 
@@ -328,11 +338,13 @@ def failover(bench):
     group = loomcache(bench)
     n = max(9, o.rounds)
     progress(f"cluster: killing a node {n} times")
+    span = pauses.Span()
     for i in range(n):
         took += kill_once(group, i % 3)
+    whole = [{"paused": span.paused()}]
     group.discard()
     took = [ms / ELECTION_MS for ms in took]
-    rows = [[name, f"{value * ELECTION_MS:.0f}", f"{value:.2f}", *at_most(value, target)]
+    rows = [[pauses.marked(name, whole), f"{value * ELECTION_MS:.0f}", f"{value:.2f}", *at_most(value, target)]
             for name, value, target in (("median", statistics.median(took), FAILOVER_TARGETS[0]),
                                         ("longest", max(took), FAILOVER_TARGETS[1]))]
     return (f"{n} kills, {len(took)} interrupted Raft groups, election timeout {ELECTION_MS} ms.\n\n"
@@ -345,6 +357,7 @@ def transfer(bench):
     group, took = loomcache(bench), []
     n = max(9, bench.options.rounds)
     progress(f"cluster: {n} transfers")
+    span = pauses.Span()
     for i in range(n):
         view = leaders(group.port)
         index = (i * 5) % 16
@@ -359,12 +372,13 @@ def transfer(bench):
         until("the new leader", lambda i=index, p=group.members[to].port: any(
             a <= i * 1024 <= b for a, b in leaders(group.port).get(p, [])))
         took.append(writer.finish())
+    titles = span.marked("median"), span.marked("longest", pauses.MAXIMUM)
     group.discard()
     longest = max(took)
     return (f"The slowest SET during each of {n} transfers.\n\n"
             + table(["", "ms", "target", "met"],
-                    [["median", f"{median(took):.1f}", "", ""],
-                     ["longest", f"{longest:.1f}", *at_most(longest, TRANSFER_TARGET_MS)]]))
+                    [[titles[0], f"{median(took):.1f}", "", ""],
+                     [titles[1], f"{longest:.1f}", *at_most(longest, TRANSFER_TARGET_MS)]]))
 
 
 # ---- dip ----
@@ -520,18 +534,19 @@ def large(bench):
         before = terms(group)
         for member in group.members:
             for title, commands, expected in [("PING (control)", [(b"PING",)], b"+PONG")] + cases:
-                slowest_ms.value, began = 0, time.monotonic()
+                slowest_ms.value, span, began = 0, pauses.Span(), time.monotonic()
                 reply = ask_large(member.port, *commands)
                 took_ms = (time.monotonic() - began) * 1000
                 if reply != expected:
                     raise SystemExit(f"bench: unexpected reply to {title} of a large value: {reply[:200]!r}")
                 time.sleep(.3)  # Followers apply the write up to a heartbeat later, which is measured too.
-                found.setdefault(title, []).append((took_ms, slowest_ms.value))
+                found.setdefault(title, []).append((took_ms, slowest_ms.value, span.paused()))
     moved = terms(group) != before
     group.discard()
-    rows = [[title] + [", ".join(f"{pair[i]:.0f}" for pair in pairs) for i in (0, 1)]
-            + ["met" if max(ms for _, ms in pairs) <= LARGE_TARGET_MS else "MISSED"]
-            for title, pairs in found.items()]
+    rows = [[pauses.marked(title, *([{"paused": paused}] for _, _, paused in nodes))]
+            + [", ".join(f"{node[i]:.0f}" for node in nodes) for i in (0, 1)]
+            + ["met" if max(ms for _, ms, _ in nodes) <= LARGE_TARGET_MS else "MISSED"]
+            for title, nodes in found.items()]
     return (f"A value of {LARGE_BYTES // 10**6} MB. Failed small SETs: {errors.value}. "
             f"Leadership {'MOVED' if moved else 'did not move'}.\n\n"
             + table(["command", "duration at each node, ms", "slowest small SET, ms",
@@ -550,9 +565,10 @@ def one_group(bench):
         before = terms(group)
         to_leader(group)
         fill(bench, group, ONE_GROUP_KEYS, 16, ONE_GROUP_VALUE_BYTES)
-        slowest_ms.value = 0
+        slowest_ms.value, span = 0, pauses.Span()
         for member in group.members:
             until("a snapshot", lambda member=member: servers.ask(member.port, "SAVE") == "OK")
+        slowest = span.marked(f"{slowest_ms.value:.0f} ms", pauses.MAXIMUM)
     moved = terms(group) != before
     leader, follower, _ = sorted(group.members, key=lambda member: member.port != group.port)
     leader_s, follower_s = leader.cpu_seconds(), follower.cpu_seconds()
@@ -560,7 +576,7 @@ def one_group(bench):
     ratio = (leader.cpu_seconds() - leader_s) / (follower.cpu_seconds() - follower_s)
     group.discard()
     return (f"{ONE_GROUP_KEYS} values of {ONE_GROUP_VALUE_BYTES} bytes. Failed small SETs: {errors.value}. The slowest "
-            f"SET during the snapshots took {slowest_ms.value:.0f} ms. "
+            f"SET during the snapshots took {slowest}. "
             f"Leadership {'MOVED' if moved else 'did not move'}. "
             f"For GETs at a follower, the leader used {ratio:.2f} times the follower's CPU time.\n\n")
 
@@ -579,10 +595,10 @@ def scale(bench):
         time.sleep(2)
         idle = (group.cpu_seconds() - before) / (time.monotonic() - began) / n_nodes
         group.discard()
-        rows.append([group.name] + [f"{median([r[f] for r in results]):.0f}" for f in ("cpu", "rps", "p99")]
-                    + [f"{idle * 100:.2f} %"])
+        rows.append([pauses.marked(group.name, results),
+                     *(f"{median([r[f] for r in results]):.0f}" for f in ("cpu", "rps")), f"{idle * 100:.2f} %"])
     return ("SETs of 64 bytes, 50 connections; three members in each Raft group.\n\n"
-            + table(["cluster", "CPU µs per op, all nodes", "SETs/s", "p99 µs", "CPU of an idle node"], rows))
+            + table(["cluster", "CPU µs per op, all nodes", "SETs/s", "CPU of an idle node"], rows))
 
 
 PARTS = {"set": replicated_set, "get": replicated_get, "failover": failover, "transfer": transfer,

@@ -21,6 +21,7 @@ import time
 
 import cluster
 import durable
+import pauses
 import servers
 from load import progress
 from measure import available_bytes, best_peer, ratios, rounds_of
@@ -55,12 +56,13 @@ class Script:
                     self.n_commands += len(batch)
 
     def play(self, server, ports=None, wrapper=()):
-        before = server.cpu_seconds()
+        before, span = server.cpu_seconds(), pauses.Span()
         done = subprocess.run([*wrapper, self.bench.play, self.path, *map(str, ports or [server.port])],
                               stdout=subprocess.PIPE, check=False)
         if done.returncode:
             raise SystemExit(f"bench: {server.name}: the load generator failed")
-        return {"cpu": (server.cpu_seconds() - before) * 1e6 / self.n_commands, "seconds": float(done.stdout)}
+        return {"cpu": (server.cpu_seconds() - before) * 1e6 / self.n_commands, "seconds": float(done.stdout),
+                "paused": span.paused()}
 
 
 def names_of(bench):
@@ -349,12 +351,16 @@ def checkpoint(bench):
         while "rdb_bgsave_in_progress:1" in servers.ask(server.port, "INFO", "persistence"):
             changes.play(server)
             most, n_changes = max(most, server.rss_bytes()), n_changes + changes.n_commands
-    idle, during = slowest_ms(server, lambda: changes.play(server)), slowest_ms(server, work)
+
+    def slowest(task):
+        span = pauses.Span()
+        return span.marked(f"{slowest_ms(server, task):.2f}", pauses.MAXIMUM)
+    idle, during = slowest(lambda: changes.play(server)), slowest(work)
     server.kill()
     durable.close_disk(bench)
     return (f"A snapshot of a hash of {n} fields, with {n_changes} concurrent HSETs:\n\n"
             + table(["slowest GET without a snapshot, ms", "with a snapshot, ms", "peak memory ratio", "target", "met"],
-                    [[f"{idle:.2f}", f"{during:.2f}", f"{most / before:.2f}"] + at_most(most / before, 1.5)]))
+                    [[idle, during, f"{most / before:.2f}"] + at_most(most / before, 1.5)]))
 
 
 # ---- queue ----
@@ -379,7 +385,7 @@ def queue(bench):
         script = Script(bench, [[resp(text.format(i=i, k=k + 1)) for k in range(n_each) for text in side]
                                 for i in range(QUEUE_PAIRS) for side in sides], 1)
         got = [setup.play(group) and script.play(group, ports) for _ in range(min(3, bench.options.rounds))]
-        rows.append([name, f"{median([n / r['seconds'] for r in got]):.0f}",
+        rows.append([pauses.marked(name, got), f"{median([n / r['seconds'] for r in got]):.0f}",
                      f"{median([r['cpu'] for r in got]) * script.n_commands / n:.0f}"])
     group.discard()
     durable.close_disk(bench)

@@ -16,9 +16,10 @@ import threading
 import time
 
 import load
+import pauses
 import servers
 from load import progress
-from measure import detail, fill, ratios, rounds_of
+from measure import detail, fill, paced_rounds, ratios, rounds_of
 from report import at_least, at_most, median, table
 from servers import Server
 
@@ -87,10 +88,10 @@ class Disk:
         self.name, self.how, self.bench = f"disk, {how}", how, bench
 
     def run(self, seconds):
-        path = os.path.join(self.bench.disk, f"probe-{self.how}")
+        path, span = os.path.join(self.bench.disk, f"probe-{self.how}"), pauses.Span()
         done = subprocess.run([self.bench.fdatasync, path, self.how, str(RECORD_BYTES), str(seconds)],
                               stdout=subprocess.PIPE, timeout=120, check=True)
-        return json.loads(done.stdout)
+        return {**json.loads(done.stdout), "paused": span.paused()}
 
 
 # ---- sync = always ----
@@ -99,44 +100,47 @@ def better_peer(got, peers, field, best):
     return best(peers, key=lambda n: median([r[field] for r in got[n]]), default=None)
 
 
-def run_always(bench, server, i, connections, depth):
+def run_always(bench, server, i, connections, depth, rate=None):
     """Runs one round. Returns the load generator's result, with the number of fdatasync calls added."""
     o = bench.options
     if isinstance(server, Disk):
         return server.run(o.seconds)
     before = server.metrics().get(SYNCS)
     result = load.run(bench, server, "set", connections=connections, pipeline=depth, keys=o.keys,
-                      threads=min(o.client_threads, connections), seconds=o.seconds, seed=i + 1)
+                      threads=min(o.client_threads, connections), seconds=o.seconds, seed=i + 1, rate=rate)
     after = server.metrics().get(SYNCS)
     result["syncs"] = after - before if after is not None and before is not None else None
     return result
 
 
-def always_row(case, got, peers, targets):
+def always_row(case, got, paced, peers, targets):
     ours, (at_least_rps, most_p99) = got["loomcache"], targets
     peer = better_peer(got, peers, "rps", max)
-    row = [case, f"{median([r['rps'] for r in ours]):.0f}"]
+    quick = better_peer(paced, peers, "p99", min)
+    shown = ours, got[peer or "loomcache"], paced["loomcache"], paced[quick or "loomcache"]
+    row = [pauses.marked(case, *shown), f"{median([r['rps'] for r in ours]):.0f}"]
     if not peer:
         return row + ["none", *[""] * 10]
     faster = median(ratios(got, "loomcache", peer, "rps"))
-    quick = better_peer(got, peers, "p99", min)
-    slower = median(ratios(got, "loomcache", quick, "p99"))
+    slower = median(ratios(paced, "loomcache", quick, "p99"))
     cpu = median(ratios(got, "loomcache", better_peer(got, peers, "cpu", min), "cpu"))
     return row + [f"{peer} {median([r['rps'] for r in got[peer]]):.0f}", f"{faster:.2f}"] \
         + at_least(faster, at_least_rps) \
-        + [f"{median([r['p99'] for r in ours]):.0f}", f"{slower:.2f}"] \
+        + [f"{median([r['p99'] for r in paced['loomcache']]):.0f}", f"{slower:.2f}"] \
         + (at_most(slower, most_p99) if most_p99 else ["", ""]) \
         + [f"{cpu:.2f}", *at_most(cpu, ALWAYS_CPU_TARGET)]
 
 
-def always_detail(got):
+def always_detail(got, paced):
+    """The latencies of the servers are those at the fixed rate. The disk is always busy."""
     rows = []
     for name, results in got.items():
-        m = {f: median([r[f] for r in results]) for f in ("rps", "p50", "p99")}
+        timed = paced.get(name, results)
+        m = {f: median([r[f] for r in (results if f == "rps" else timed)]) for f in ("rps", "p50", "p99")}
         per_raw = ["" if name.startswith("disk") else f"{median(ratios(got, name, raw, 'rps')):.2f}"
                    for raw in ("disk, append", "disk, overwrite")]
         per_own = [r["ops"] / r["syncs"] for r in results if r.get("syncs")]
-        rows.append([name, f"{m['rps']:.0f}", f"{m['p50']:.0f}", f"{m['p99']:.0f}", *per_raw,
+        rows.append([pauses.marked(name, results, timed), *(f"{figure:.0f}" for figure in m.values()), *per_raw,
                      f"{median(per_own):.2f}" if per_own else "",
                      "" if "cpu" not in results[0] else f"{median([r['cpu'] for r in results]):.1f}"])
     return table(["server", "writes/s", "p50 µs", "p99 µs", "ratio to disk, append", "ratio to disk, overwrite",
@@ -153,8 +157,9 @@ def always(bench):
         progress(f"sync always, {case}: {o.rounds} rounds of {o.seconds} s x {len(runners)}")
         got = rounds_of(runners, o.rounds,
                         lambda s, i: run_always(bench, s, i, connections, depth))
-        rows.append(always_row(case, got, peers, targets))
-        details += f"{case}:\n\n{always_detail(got)}"
+        paced, rate = paced_rounds(measured, got, lambda s, i, r: run_always(bench, s, i, connections, depth, r))
+        rows.append(always_row(f"{case}; p99 at {rate}", got, paced, peers, targets))
+        details += f"{case}; latencies at {rate}:\n\n{always_detail(got, paced)}"
     for server in measured:
         discard(server)
     head = ["SET 64 B", "loomcache writes/s", "best peer", "throughput ratio", "target", "met",
@@ -166,11 +171,10 @@ def always(bench):
 
 def run_reads(bench, server, i, writing):
     o = bench.options
-    shape = {"threads": 1, "keys": o.keys, "seed": i + 1}
+    shape = {"connections": 16, "threads": 1, "keys": o.keys, "rate": o.durable_rate, "seed": i + 1}
     if writing:
-        writes = load.Started(bench, server, "set", connections=16, seconds=o.seconds + .4, **shape)
-    reads = load.Started(bench, server, "get", connections=16, seconds=o.seconds, rate=o.durable_rate,
-                         **shape).result()
+        writes = load.Started(bench, server, "set", seconds=o.seconds + .4, **shape)
+    reads = load.Started(bench, server, "get", seconds=o.seconds, **shape).result()
     if writing:
         writes.result()
     return reads
@@ -186,9 +190,9 @@ def reads(bench):
     for server in measured:
         cells = [f"{median([r[f] for r in got[writing][server.name]]):.0f}"
                  for f in ("p50", "p99") for writing in (False, True)]
-        rows.append([server.name, *cells])
+        rows.append([pauses.marked(server.name, *(each[server.name] for each in got.values())), *cells])
         discard(server)
-    return (f"{o.durable_rate} GETs per second on 16 connections; latency in microseconds.\n\n"
+    return (f"{o.durable_rate} GETs and as many SETs per second; the latency of the GETs in microseconds.\n\n"
             + table(["server", "p50 without writes", "p50 with writes", "p99 without writes", "p99 with writes"], rows))
 
 
@@ -254,20 +258,23 @@ def run_recovery(server, n_items):
     "seconds" is the time to the first PONG, "own" the recovery time in INFO (None for peers), and "cpu" the
     CPU time of all threads.
     """
+    span = pauses.Span()
     took = server.start(RECOVERY_S)
+    paused = span.paused()
     found = servers.ask(server.port, "DBSIZE")
     own = re.search(r"recovery_ms:(\d+)", servers.ask(server.port, "INFO", "persistence"))
     cpu = server.cpu_seconds()
     server.kill()
     if found != str(n_items):
         raise SystemExit(f"bench: {server.name}: {found} items after the restart, not {n_items}")
-    return {"seconds": took, "own": max(int(own[1]), 1) / 1e3 if own else None, "cpu": max(cpu, .01)}
+    return {"seconds": took, "own": max(int(own[1]), 1) / 1e3 if own else None, "cpu": max(cpu, .01), "paused": paused}
 
 
 def recovery_row(name, got, peer, n_items):
     took = median([r["seconds"] for r in got[name]])
     ratio = median(ratios(got, name, peer, "seconds")) if peer else None
-    return [name, f"{took:.2f}", f"{n_items / took / 1e6:.2f}", f"{n_items * 80 / took / 1e6:.0f}",
+    return [pauses.marked(name, got[name], got[peer or name]), f"{took:.2f}", f"{n_items / took / 1e6:.2f}",
+            f"{n_items * 80 / took / 1e6:.0f}",
             f"{ratio:.2f} of {peer}" if peer else "", *(at_most(ratio, RECOVERY_TARGET) if peer else ["", ""])]
 
 
@@ -277,7 +284,8 @@ def own_rates(got, n_items):
         return median([n_items * unit / r[field] / 1e6 for r in got[f"loomcache, {how}"]])
     replayed, loaded = rate("WAL", 1, "cpu"), rate("snapshot", 80, "own")
     rows = [["WAL replay, million entries/s per core", f"{replayed:.2f}", *at_least(replayed, REPLAY_TARGET)],
-            ["snapshot load, MB/s", f"{loaded:.0f}", *at_least(loaded, LOAD_TARGET)],
+            [pauses.marked("snapshot load, MB/s", got["loomcache, snapshot"]), f"{loaded:.0f}",
+             *at_least(loaded, LOAD_TARGET)],
             ["snapshot load, MB/s per core", f"{rate('snapshot', 80, 'cpu'):.0f}", "", ""]]
     return "Rates by the server's own recovery timer and CPU time:\n\n" \
         + table(["", "loomcache", "target", "met"], rows)
@@ -379,7 +387,7 @@ def run_stall(bench, server, i, n_keys):
     both = [load.Started(bench, server, op, **shape) for op in ("set", "get")]
     sets, gets = (one.result() for one in both)
     metrics = server.metrics()
-    return {"set": sets["p999"], "get": gets["p999"], **{
+    return {"set": sets["p999"], "get": gets["p999"], "paused": sets["paused"], **{
         name: metrics.get(f"loomcache_{name}_max_seconds", 0) * 1e3 for name in PAUSES}}
 
 
@@ -404,7 +412,7 @@ def stall_rounds(bench, server, n_keys):
 def stall_row(server, label, got, growth, ours):
     m = {(when, f): median([r[f] for r in results]) for when, results in got.items() for f in ("set", "get")}
     ratio = {op: median(ratios(got, "beside", "alone", op)) for op in ("set", "get")}
-    row = [label]
+    row = [pauses.marked(label, *got.values(), limit=pauses.P999)]
     for op in ("set", "get"):
         row += [f"{m['alone', op] / 1e3:.2f}", f"{m['beside', op] / 1e3:.2f}", f"{ratio[op]:.2f}"]
     worst = max(ratio.values())

@@ -11,6 +11,7 @@ import subprocess
 import time
 
 import cluster
+import pauses
 import servers
 from durable import close_disk, require_disk
 from load import progress
@@ -99,8 +100,9 @@ def idle(bench, mode):
     progress(f"idle: {packets:.0f} packets per second and {cpu:.2f} % of a core; measuring failovers")
     row = [f"{packets:.0f}", f"{cpu:.2f}"]
     for how in signal.SIGKILL, signal.SIGSTOP:
+        span = pauses.Span()
         times = [failover_ms(group, await_rest(group), number, how) for number in range(o.rounds)]
-        row.append(f"{median(times):.0f} ({min(times):.0f} to {max(times):.0f})")
+        row.append(span.marked(f"{median(times):.0f} ({min(times):.0f} to {max(times):.0f})"))
     for member in group.members:
         member.kill()
     close_disk(bench)

@@ -5,7 +5,11 @@ import shlex
 import subprocess
 import sys
 
+import pauses
+
 HERE = os.path.dirname(os.path.abspath(__file__))
+# A full memcached refuses some writes if it finds no item that it can evict at that moment.
+MEMCACHED_REFUSAL, REFUSED_SHARE_MAX = "SERVER_ERROR out of memory storing object", .05
 
 
 def progress(*words):
@@ -21,6 +25,8 @@ def compile_tool(directory, name, suffix="", *flags):
 
 
 def compile_tools(directory):
+    """Returns the paths of the programs that measurements run, and starts to watch for pauses."""
+    pauses.start(compile_tool(directory, "pauses"))
     return [compile_tool(directory, name) for name in ("loadgen", "baseline", "fdatasync", "play", "replay")]
 
 
@@ -35,7 +41,9 @@ def command_of(bench, server, op, options):
 
 
 def finish(server, result):
-    if result["errors"]:
+    is_excused = (result["first_error"] == MEMCACHED_REFUSAL and server.name == "memcached"
+                  and result["errors"] <= result["ops"] * REFUSED_SHARE_MAX)
+    if result["errors"] and not is_excused:
         raise SystemExit(f"bench: {server.name}: {result['errors']} requests failed; the first error: "
                          f"{result['first_error']}")
     if result["ops"] == 0:
@@ -44,11 +52,11 @@ def finish(server, result):
 
 
 class Started:
-    """A running load generator. result() waits for it, and adds the server's CPU microseconds per operation."""
+    """A running load generator. result() waits for it, and adds the server's CPU µs per operation and the pauses."""
 
     def __init__(self, bench, server, op, cpus=None, **options):
         self.server, self.command = server, command_of(bench, server, op, options)
-        self.cpu, self.ticks = server.cpu_seconds(), server.user_share()
+        self.cpu, self.ticks, self.span = server.cpu_seconds(), server.user_share(), pauses.Span()
         pin = (lambda: os.sched_setaffinity(0, cpus)) if cpus else None
         self.process = subprocess.Popen(self.command, stdout=subprocess.PIPE, preexec_fn=pin)
 
@@ -66,6 +74,7 @@ class Started:
         user, system = (after - before for after, before in zip(ticks_after, self.ticks))
         result["cpu"] = (cpu_after - self.cpu) * 1e6 / result["ops"]
         result["user"] = result["cpu"] * user / max(user + system, 1)
+        result["paused"] = self.span.paused()
         return result
 
 

@@ -9,13 +9,15 @@ import subprocess
 import time
 
 import load
+import pauses
 from load import progress
 from report import at_most, median, table
 from servers import Server
 
 BASELINE_TARGETS = {(1, 64): 1.15, (1, 1024): 1.15, (16, 64): 1.5, (16, 1024): 2.2}
 LATENCY_TARGET, CONNECTION_TARGET, SYSCALL_TARGET = 1.25, 600, 1.05
-LIGHT_TARGET, LIGHT_RATE_SHARE_MIN = 1.05, .95
+LIGHT_TARGET = 1.05
+RATE_SHARE_MIN = .95  # A server that serves less of a fixed rate has not reached it.
 MEMORY_TARGETS = {(16, 64): 33, (24, 512): 60}
 
 
@@ -35,6 +37,26 @@ def rounds_of(servers, n_rounds, one, warm_up=False):
     return got
 
 
+def slowest_rate(series):
+    return min(median([r["rps"] for r in results]) for results in series)
+
+
+def paced_rounds(servers, saturated, one):
+    """Repeats the rounds that gave `saturated` in an open loop, with one(server, i, rate). Returns (results, title).
+
+    In a closed loop, a faster server receives more requests, and a stall delays only one request per connection. Such
+    latencies cannot be compared. Here, all servers get half of the rate of the slowest.
+    """
+    n_rounds = len(saturated[servers[0].name])
+    rate = int(float(f"{slowest_rate(saturated[server.name] for server in servers) / 2:.2g}")) or 1
+    got = rounds_of(servers, n_rounds, lambda server, i: one(server, n_rounds + i, rate))  # These draw other keys.
+    # The measured rate is no guide, because one late reply at the end of a short round lowers it. A server that falls
+    # behind has half of its final backlog in the middle of the round, beyond the latency that it had in a closed loop.
+    backlog = max(median([2 * (r["p50"] - closed["p50"]) / 1e6 / r["seconds"]
+                          for r, closed in zip(got[name], saturated[name])]) for name in got)
+    return got, f"{rate}/s" + " (not reached)" * (backlog > 1 - RATE_SHARE_MIN)
+
+
 def ratios(got, name, other, field):
     return [a[field] / b[field] for a, b in zip(got[name], got[other]) if b[field] > 0]
 
@@ -44,16 +66,15 @@ def best_peer(got, field):
     return min(peers, key=lambda n: median([r[field] for r in got[n]]), default=None)
 
 
-def detail(got):
-    rows = []
+def detail(got, is_paced=False):
+    rows, latencies = [], ("p50", "p99") if is_paced else ()
     for name, results in got.items():
-        m = {f: median([r[f] for r in results]) for f in
-             ("cpu", "user", "rps", "p50", "p99", "misses")}
+        m = {f: median([r[f] for r in results]) for f in ("cpu", "user", "rps", "misses", *latencies)}
         baseline = f"{median(ratios(got, name, 'baseline', 'cpu')):.2f}" if "baseline" in got else ""
-        rows.append([name, f"{m['cpu']:.2f}", f"{m['user']:.2f}", baseline, f"{m['rps'] / 1e3:.0f}",
-                     f"{m['p50']:.0f}", f"{m['p99']:.0f}", f"{m['misses']:.0f}"])
-    return table(["server", "CPU µs per op", "user-space share, µs", "ratio to baseline", "k ops/s", "p50 µs",
-                  "p99 µs", "misses"], rows)
+        rows.append([pauses.marked(name, results), f"{m['cpu']:.2f}", f"{m['user']:.2f}", baseline,
+                     f"{m['rps'] / 1e3:.0f}", *(f"{m[f]:.0f}" for f in (*latencies, "misses"))])
+    return table(["server", "CPU µs per op", "user-space share, µs", "ratio to baseline", "k ops/s",
+                  *(f"{f} µs" for f in latencies), "misses"], rows)
 
 
 def throughput_row(case, got, target):
@@ -105,7 +126,7 @@ def light_row(case, got, rate):
     each = ratios(got, "loomcache", peer, "cpu")
     row = [case, *cpu.values(), f"{median(each):.2f} ({peer})", f"{min(each):.2f}-{max(each):.2f}",
            *at_most(median(each), LIGHT_TARGET)]
-    if min(median([r["rps"] for r in got[name]]) for name in ("loomcache", peer)) < rate * LIGHT_RATE_SHARE_MIN:
+    if slowest_rate([got["loomcache"], got[peer]]) < rate * RATE_SHARE_MIN:
         row[-1] = "rate not reached"
     return row
 
@@ -156,11 +177,12 @@ def latency(bench):
                 rate=rate, seconds=o.seconds, seed=i + 1))
             peer = best_peer(got, "p99")
             ratio = median(ratios(got, "loomcache", peer, "p99")) if peer else None
-            rows.append([case, f"{median([r['p99'] for r in got['loomcache']]):.0f}",
+            rows.append([pauses.marked(case, got["loomcache"], got[peer or "loomcache"]),
+                         f"{median([r['p99'] for r in got['loomcache']]):.0f}",
                          f"{peer} {median([r['p99'] for r in got[peer]]):.0f}" if peer else "none",
                          f"{ratio:.2f}" if peer else "not measured"]
                         + at_most(ratio, LATENCY_TARGET))
-            details += f"{case}:\n\n{detail(got)}"
+            details += f"{case}:\n\n{detail(got, is_paced=True)}"
     for server in servers:
         server.stop()
     text = (f"Server threads: {threads}, on cores {sorted(split[0])}. The client runs on cores "

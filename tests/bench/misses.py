@@ -5,6 +5,7 @@ import sys
 import time
 
 import load
+import pauses
 from report import table
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "e2e"))
@@ -70,8 +71,9 @@ def misses(bench):
             new_ids = iter(range(1, ROWS * o.rounds))
             for role, node in nodes.items():
                 for n_keys in (1, MGET_KEYS) if role is not None else ():
+                    span = pauses.Span()
                     medians, means = compare(node.wire(), cursor, new_ids, n_keys, o.rounds * BLOCKS_PER_ROUND)
-                    rows.append([name + role, n_keys, *(f"{us:.0f}" for us in medians),
+                    rows.append([span.marked(name + role), n_keys, *(f"{us:.0f}" for us in medians),
                                  f"{medians[0] / medians[1]:.2f}", f"{means[0] / means[1]:.2f}"])
         finally:
             scene.kill()

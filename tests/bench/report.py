@@ -7,6 +7,7 @@ import statistics
 import textwrap
 import time
 
+import pauses
 import servers
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -80,7 +81,15 @@ def conditions(bench, repeat):
     ]
     if missing := [name for name in servers.PEERS if name not in bench.peers]:
         lines.append(f"Not measured: {', '.join(missing)}")
+    if pauses.why_unmeasured:
+        lines.append(f"Pauses of the machine were not measured, so no row is marked: {pauses.why_unmeasured}")
     return "".join(f"- {line}\n" for line in [*lines, f"Command: `{repeat}`"])
+
+
+def new_conditions(text):
+    """Returns the lines of a run's conditions that differ from those of the whole page."""
+    known = next(found[0] for found in SECTION.finditer(PAGE.read_text("utf-8")) if found[1] == "conditions")
+    return "".join(line for line in text.splitlines(keepends=True) if line not in known)
 
 
 def without_targets(text):

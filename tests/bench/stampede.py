@@ -9,6 +9,7 @@ import sys
 import time
 
 import load
+import pauses
 from report import median, table
 from servers import Server
 
@@ -101,11 +102,14 @@ async def compare(database, applications, n_stampedes):
     rows = []
     for n_keys in KEY_COUNTS:
         load.progress(f"stampede: {n_keys} keys")
-        results = {name: [] for name in applications}
+        results, spans = ({name: [] for name in applications} for _ in range(2))
         for _ in range(n_stampedes):
             for name, (_, read) in applications.items():
+                span = pauses.Span()
                 results[name].append(await one_stampede(database, clients[name], read, n_keys))
-        rows += [[name, n_keys, *(f"{median(column):.0f}" for column in zip(*results[name]))] for name in results]
+                spans[name].append({"paused": span.paused()})
+        rows += [[pauses.marked(name, spans[name]), n_keys,
+                  *(f"{median(column):.0f}" for column in zip(*results[name]))] for name in results]
     for _, writer in sum(clients.values(), []):
         writer.close()
     return rows

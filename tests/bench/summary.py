@@ -4,18 +4,19 @@ Every row is always printed. A row without a peer says "not measured". docs/benc
 
 strings     CPU time per GET and SET.
 types       CPU time per command on hashes, lists, sets and sorted sets.
-fsync       Rate and p99 of SETs that are acknowledged after fsync.
-replicated  Rate and p99 of SETs on three nodes.
-disk        Rate of GETs when most values are on disk.
+fsync       Highest rate of SETs that are acknowledged after fsync, and their p99 at a rate that all servers reach.
+replicated  The same on three nodes.
+disk        The same for GETs, when most values are on disk.
 """
 import cluster
 import data_types
 import durable
 import load
+import pauses
 import servers
 import storage
 from load import progress
-from measure import fill, ratios, rounds_of
+from measure import fill, paced_rounds, ratios, rounds_of
 from report import at_least, at_most, median, table
 from servers import Server
 
@@ -26,9 +27,9 @@ ROUNDS_MIN = 5
 STRINGS_LENGTH, FSYNC_LENGTH, REPLICATED_LENGTH = .5, 3.75, 5
 # Snapshots of a larger data set are longer but rarer. They would fall into few rounds, which the median ignores.
 DURABLE_KEYS = 100000
+SNAPSHOTS = "loomcache_snapshots_total"
 TYPE_CASES = {1: ("HGET", "HSET", "HGETALL of 10", "LPUSH with RPOP", "SADD", "SISMEMBER"),
               16: ("SISMEMBER", "SADD", "ZADD", "ZINCRBY")}
-HIT_RATIO_MIN = .99
 
 
 def row(case, got, field, aim, peers, ours="loomcache"):
@@ -37,6 +38,7 @@ def row(case, got, field, aim, peers, ours="loomcache"):
     best, compare = (max, at_least) if field == "rps" else (min, at_most)
     figures = {name: f"{median([r[field] for r in results]):.{digits}f}" for name, results in got.items()}
     peer = durable.better_peer(got, [name for name in peers if name in got], field, best)
+    case = pauses.marked(case, got[ours], got[peer or ours])
     if not peer:
         return [case, unit, figures[ours], "none", "", "not measured", "", *compare(None, aim)]
     each = ratios(got, ours, peer, field)
@@ -74,15 +76,13 @@ def types(bench):
 
 
 def durable_round(bench, server, nodes, i, **shape):
-    """Runs one round of SETs. The result includes the snapshots and the WAL bytes of the first of `nodes`."""
-    before = nodes[0].metrics()
+    """Runs one round of SETs. For LoomCache, the result includes the snapshots of the first of `nodes`."""
+    before = nodes[0].metrics().get(SNAPSHOTS)
     result = load.run(bench, server, "set", threads=bench.options.client_threads, keys=DURABLE_KEYS, seed=i + 1,
                       **shape)
     durable.await_snapshots(nodes)
-    after = nodes[0].metrics()
-    if after:
-        for name in "snapshots", "wal_bytes":
-            result[name] = after[f"loomcache_{name}_total"] - before[f"loomcache_{name}_total"]
+    if before is not None:
+        result["snapshots"] = nodes[0].metrics()[SNAPSHOTS] - before
     return result
 
 
@@ -92,24 +92,26 @@ def warm_up(bench, server, nodes, after=None):
 
 
 def background_work(results):
-    return (f"LoomCache wrote {sum(r['wal_bytes'] for r in results) / 2**20:.0f} MiB of WAL per node, and took a "
-            f"snapshot in {sum(r['snapshots'] > 0 for r in results)} of its {len(results)} rounds.\n\n")
+    return (f"LoomCache took a snapshot in {sum(r['snapshots'] > 0 for r in results)} of its {len(results)} rounds at "
+            "the fixed rate.\n\n")
 
 
 def fsync(bench):
-    o, peers, rows, ours = bench.options, durable.peers_of(bench), [], []
+    o, peers = bench.options, durable.peers_of(bench)
     seconds = o.seconds * FSYNC_LENGTH
     running = [Server(bench, name, o.threads, o.memory_mb, sync="always") for name in ["loomcache", *peers]]
     for server in running:
         warm_up(bench, server, [server])
-    for connections in 50, 256:
-        case = f"SET, {connections} connections"
-        progress(f"summary: fsync, {case}")
-        got = rounds_of(running, o.rounds, lambda server, i: durable_round(
-            bench, server, [server], i, connections=connections, seconds=seconds))
-        rows += [row(case, got, "rps", 1.3, peers), row(case, got, "p99", 1, peers)]
-        ours += got["loomcache"]
-    return f"{o.rounds} rounds of {seconds:g} s.\n\n" + table(HEAD, rows) + background_work(ours)
+
+    def one(server, i, rate=None, connections=50):
+        return durable_round(bench, server, [server], i, connections=connections, seconds=seconds, rate=rate)
+    progress("summary: SET with fsync")
+    few = rounds_of(running, o.rounds, one)
+    many = rounds_of(running, o.rounds, lambda server, i: one(server, i, connections=256))
+    paced, rate = paced_rounds(running, few, one)
+    rows = [row("SET, 50 connections", few, "rps", 1.3, peers), row("SET, 256 connections", many, "rps", 1.3, peers),
+            row(f"SET, {rate}", paced, "p99", 1, peers)]
+    return f"{o.rounds} rounds of {seconds:g} s.\n\n" + table(HEAD, rows) + background_work(paced["loomcache"])
 
 
 def replicated(bench):
@@ -123,37 +125,33 @@ def replicated(bench):
         warm_up(bench, valkey, valkey.members, "WAITAOF 1 2 30000")  # Both replicas must have caught up.
         ways += [cluster.Way(wait, valkey, "WAIT 1 5000"), cluster.Way(waitaof, valkey, "WAITAOF 1 1 5000")]
 
-    def one(way, i):
+    def one(way, i, rate=None):
         cluster.to_leader(group)  # Leadership may have moved to the preferred node.
         if way.name == "follower":
             group.port = next(member.port for member in group.members if member.port != group.port)
-        return durable_round(bench, way.group, way.group.members, i, connections=50, seconds=seconds, after=way.after)
+        return durable_round(bench, way.group, way.group.members, i, connections=50, seconds=seconds, after=way.after,
+                             rate=rate)
     progress("summary: replicated SET")
-    got = rounds_of(ways, o.rounds, one)
-    rows = [row("SET at the leader", got, "p99", 1, [wait], "leader"),
-            row("SET at a follower", got, "p99", 1, [wait], "follower"),
-            row("SET at a follower", got, "p99", None, [waitaof], "follower"),
-            row("SET at a follower", got, "rps", cluster.WAIT_TARGET, [wait, waitaof], "follower")]
+    saturated = rounds_of(ways, o.rounds, one)
+    paced, rate = paced_rounds(ways, saturated, one)
+    rows = [row("SET at a follower", saturated, "rps", cluster.WAIT_TARGET, [wait, waitaof], "follower"),
+            row(f"SET at the leader, {rate}", paced, "p99", 1, [wait, waitaof], "leader"),
+            row(f"SET at a follower, {rate}", paced, "p99", 1, [wait, waitaof], "follower")]
     return (f"{o.rounds} rounds of {seconds:g} s.\n\n" + table(HEAD, rows)
-            + background_work(got["leader"] + got["follower"]))
+            + background_work(paced["leader"] + paced["follower"]))
 
 
 def disk(bench):
     o, rows = bench.options, []
-    cases = {"file": "GET, page cache (default)", "file, direct": "GET, O_DIRECT"}
     progress("summary: values on disk")
-    title, _, _, got = storage.measure_size(bench, 1024, cases)
-    hits = {name: storage.hit_ratio(results) for name, results in got.items()}
-    for name, case in cases.items():
-        if hits[name] < HIT_RATIO_MIN:
-            raise SystemExit(f"bench: the backend '{name}' has a hit ratio of {hits[name]:.3f}, expected at least "
-                             f"{HIT_RATIO_MIN}. Its rate would be too high. Check the free space in {bench.disk}.")
-        rows.append(row(case, got, "rps", 1, ["memcached"], name))
-    note = f"LoomCache's hit ratio was {min(hits[name] for name in cases):.3f}."
-    if "memcached" in hits:
-        note += f" memcached reads through the page cache in both rows, and its hit ratio was {hits['memcached']:.3f}."
-        note += " Its misses are cheap, and count as GETs." * (hits["memcached"] < HIT_RATIO_MIN)
-    return f"{title}; {o.rounds} rounds of {o.seconds:g} s.\n\n{table(HEAD, rows)}{note}\n\n"
+    tiers = storage.Tiers(bench, 1024, ["file", storage.DIRECT])
+    for is_cached, cases in (True, {"file": "GET, page cache"}), (False, {"file": "GET, disk",
+                                                                          storage.DIRECT: "GET, O_DIRECT"}):
+        saturated, paced, rate = tiers.gets([s for s in tiers.servers if s.name in (*cases, "memcached")], is_cached)
+        for name, case in cases.items():
+            rows += [row(case, saturated, "rps", 1, ["memcached"], name),
+                     row(f"{case}, {rate}", paced, "p99", 1, ["memcached"], name)]
+    return f"{tiers.title}; {o.rounds} rounds of {o.seconds:g} s.\n\n{table(HEAD, rows)}"
 
 
 PARTS = {"strings": strings, "types": types, "fsync": fsync, "replicated": replicated, "disk": disk}

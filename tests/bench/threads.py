@@ -3,6 +3,7 @@ import os
 
 import durable
 import load
+import pauses
 from measure import fill, ratios, rounds_of
 from report import median, table
 from servers import Server
@@ -29,7 +30,7 @@ def rows_of(case, got, places):
     first = next(iter(got))
     for n, results in got.items():
         each, (server_cpus, client_cpus) = ratios(got, n, first, "rps"), places[n]
-        yield [case, n, "shared" if server_cpus == client_cpus else "separate",
+        yield [pauses.marked(case, results, got[first]), n, "shared" if server_cpus == client_cpus else "separate",
                f"{median([r['rps'] for r in results]):.0f}", f"{median(each):.2f}", f"{min(each):.2f}-{max(each):.2f}",
                f"{median([r['cpu'] for r in results]):.2f}", f"{median([r['client_busy'] for r in results]):.0%}"]
 
