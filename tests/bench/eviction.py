@@ -98,9 +98,12 @@ def names_of(bench):
     return [name for name in CONTAINER_LIMITS if name in ("loomcache", *bench.peers)]
 
 
-def ratio_to_best(results, field):
-    peers = [result[field] for name, result in results.items() if name != "loomcache"]
-    return results["loomcache"][field] / min(peers) if peers else math.nan
+def mean_ratio(each, field):
+    """Returns the cell with LoomCache's ratio to the best peer, as the mean over a list of {server: result}."""
+    if len(each[0]) == 1:
+        return "not measured"
+    best = [min(result[field] for name, result in results.items() if name != "loomcache") for results in each]
+    return f"{statistics.mean(results['loomcache'][field] / low for results, low in zip(each, best)):.3f}"
 
 
 def in_container(bench):
@@ -126,9 +129,8 @@ def with_same_limit(bench):
         every[trace.name, trace.median_bytes] = {name: replay(bench, name, trace, LIMIT_MIB) for name in names}
     fields = "misses", "bytes"
     rows = [[*title, *(f"{results[name]['misses']:.4f}" for name in names),
-             *(f"{ratio_to_best(results, field):.3f}" for field in fields)] for title, results in every.items()]
-    rows.append(["mean", "", *[""] * len(names),
-                 *(f"{statistics.mean(ratio_to_best(r, field) for r in every.values()):.3f}" for field in fields)])
+             *(mean_ratio([results], field) for field in fields)] for title, results in every.items()]
+    rows.append(["mean", "", *[""] * len(names), *(mean_ratio(list(every.values()), field) for field in fields)])
     resident = ", ".join(f"{statistics.median(r[name]['rss'] for r in every.values()):.0f} MiB for {name}"
                          for name in names)
     return (f"Miss ratios with a limit of {LIMIT_MIB} MiB. The median RSS at the end was {resident}.\n\n"
