@@ -30,18 +30,15 @@ static int hex_digit(char c)
  * after it. `from` points at the backslash, which must be followed by at least one byte. */
 static char *escape(char *from, const char *end, char *ret)
 {
+    static const char letters[] = "nrtba", controls[] = "\n\r\t\b\a";
+
     if (from[1] == 'x' && end - from >= 4 && hex_digit(from[2]) >= 0 && hex_digit(from[3]) >= 0) {
         *ret = (char)(hex_digit(from[2]) << 4 | hex_digit(from[3]));
         return from + 4;
     }
-    switch (from[1]) {
-    case 'n': *ret = '\n'; break;
-    case 'r': *ret = '\r'; break;
-    case 't': *ret = '\t'; break;
-    case 'b': *ret = '\b'; break;
-    case 'a': *ret = '\a'; break;
-    default: *ret = from[1];
-    }
+    const char *letter = memchr(letters, from[1], sizeof letters - 1);
+
+    *ret = letter != NULL ? controls[letter - letters] : from[1];
     return from + 2;
 }
 

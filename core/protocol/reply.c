@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "core/base/buffer_poison.h"
 #include "core/base/error.h"
@@ -143,25 +144,13 @@ void reply_free(struct reply *reply)
     *reply = (struct reply){0};
 }
 
-static void reply_writer_write(struct loom_writer *writer, const void *data, size_t len)
-{
-    if (len > 0) reply_raw(((struct reply_writer *)writer)->reply, data, len);
-}
-
-struct reply_writer reply_writer_of(struct reply *reply)
-{
-    return (struct reply_writer){{sizeof(struct loom_writer), reply_writer_write}, reply};
-}
-
-/* reply_line() writes a type byte, text and CRLF. `mark` is '+' for a simple string, ',' for a
- * double or '(' for a big number. */
-static inline void reply_line(struct reply *reply, char mark, const char *text, size_t n)
+void reply_line(struct reply *reply, char mark, const char *text, size_t n)
 {
     char *at = reply_reserve(reply, n + 3);
 
     if (at == NULL) return;
     *at = mark;
-    memcpy(at + 1, text, n);
+    if (n > 0) memcpy(at + 1, text, n);
     memcpy(at + 1 + n, "\r\n", 2);
     reply->bytes += n + 3;
 }
@@ -188,8 +177,6 @@ void reply_double(struct reply *reply, double value)
         n = (int)bytes_from_i64(text, (int64_t)value);
     } else if (isnan(value)) {
         n = snprintf(text, sizeof text, "nan");
-    } else if (isinf(value)) {
-        n = snprintf(text, sizeof text, value > 0 ? "inf" : "-inf");
     } else {
         for (int digits = 15; digits <= 17; digits++) {
             n = snprintf(text, sizeof text, "%.*g", digits, value);
@@ -208,23 +195,17 @@ void reply_big_number(struct reply *reply, struct loom_slice digits)
 
 void reply_verbatim(struct reply *reply, const char *kind, struct loom_slice text)
 {
-    char *at;
-
     ASSERT(strlen(kind) == 3);
     if (reply->proto != 3) {
         reply_bulk(reply, text.data, text.len);
         return;
     }
-    at = reply_reserve(reply, text.len + REPLY_HEAD_BYTES + 6);
+    char *at = reply_reserve(reply, text.len + REPLY_HEAD_BYTES + 6);
+
     if (at == NULL) return;
-    at = reply_head(at, '=', text.len + 4);
-    at = stpcpy(at, kind);
-    *at++ = ':';
-    if (text.len > 0) memcpy(at, text.data, text.len);
-    at += text.len;
-    *at++ = '\r';
-    *at++ = '\n';
-    reply_commit(reply, at);
+    at = stpcpy(stpcpy(reply_head(at, '=', text.len + 4), kind), ":");
+    if (text.len > 0) at = mempcpy(at, text.data, text.len);
+    reply_commit(reply, mempcpy(at, "\r\n", 2));
 }
 
 void reply_error(struct reply *reply, const char *format, ...)
@@ -243,54 +224,36 @@ void reply_error(struct reply *reply, const char *format, ...)
     at++;
     for (char *end = at + n; at < end; at++)
         if (*at == '\r' || *at == '\n') *at = ' ';
-    *at++ = '\r';
-    *at++ = '\n';
-    reply_commit(reply, at);
-}
-
-/* blob_slot() returns a free element of the blob list, or NULL if memory is exhausted. It is called
- * before a reference is taken, so that a failure leaks nothing. */
-static struct reply_blob *blob_slot(struct reply *reply)
-{
-    if (reply->n_blobs == reply->blobs_capacity) {
-        uint32_t capacity = reply->blobs_capacity ? reply->blobs_capacity * 2 : 8;
-        struct reply_blob *blobs = mem_realloc(MEM_BUFFER, reply->blobs, capacity * sizeof *blobs);
-        if (blobs == NULL) {
-            fail(reply, REPLY_NOMEM);
-            return NULL;
-        }
-        reply->blobs = blobs;
-        reply->blobs_capacity = capacity;
-    }
-    return &reply->blobs[reply->n_blobs];
+    reply_commit(reply, mempcpy(at, "\r\n", 2));
 }
 
 void reply_blob_raw(struct reply *reply, struct blob *blob, const char *from, size_t n)
 {
-    struct reply_blob *slot;
-
     if (reply->failed != REPLY_NO_FAILURE) return;
     if (!fits_limit(reply, 0, n)) {
         fail(reply, REPLY_OVER_LIMIT);
         return;
     }
-    slot = blob_slot(reply);
-    if (slot == NULL) return;
-    *slot = (struct reply_blob){reply->bytes, blob, from, n};
-    reply->n_blobs++;
+    if (reply->n_blobs == reply->blobs_capacity) {
+        uint32_t capacity = reply->blobs_capacity ? reply->blobs_capacity * 2 : 8;
+        struct reply_blob *blobs = mem_realloc(MEM_BUFFER, reply->blobs, capacity * sizeof *blobs);
+        if (blobs == NULL) {
+            fail(reply, REPLY_NOMEM);
+            return;
+        }
+        reply->blobs = blobs;
+        reply->blobs_capacity = capacity;
+    }
+    /* The reference is taken last, so that a failure leaks nothing. */
+    reply->blobs[reply->n_blobs++] = (struct reply_blob){reply->bytes, blob_hold(blob), from, n};
     reply->blob_bytes += n;
     set_end(reply);
-    blob_hold(blob);
 }
 
 void reply_blob(struct reply *reply, struct blob *blob, const char *from, size_t n)
 {
-    if (n == 0) {
-        reply_bulk(reply, NULL, 0);
-        return;
-    }
     reply_head_only(reply, '$', n);
-    reply_blob_raw(reply, blob, from, n);
+    if (n > 0) reply_blob_raw(reply, blob, from, n);
     reply_raw(reply, "\r\n", 2);
 }
 
@@ -343,49 +306,45 @@ void reply_rewind(struct reply *reply, size_t bytes)
     set_end(reply);
 }
 
-/* This iterator returns the output in sending order, alternating between buffered bytes and
- * blobs. */
+/* This iterator returns a range of the output in sending order, alternating between buffered bytes
+ * and blobs. */
 struct walk {
     const struct reply *reply;
-    size_t at;     /* Offset in the reply's buffer. */
-    uint32_t next; /* Index of the next blob. */
+    size_t skip, left; /* The bytes before the range, and its remaining length. */
+    size_t at;         /* Offset in the reply's buffer. */
+    uint32_t next;     /* Index of the next blob. */
+    struct loom_slice chunk;
+    struct blob *blob; /* It holds the chunk, or is NULL if the chunk is from the buffer. */
 };
-/* walk_next() stores the next non-empty chunk of output in *ret, or returns false at the end.
- * *ret_blob is NULL if the chunk is from the buffer. */
-static bool walk_next(struct walk *walk, struct loom_slice *ret, const struct reply_blob **ret_blob)
-{
-    const struct reply *r = walk->reply;
-    bool more = walk->next < r->n_blobs;
-    size_t until = more ? r->blobs[walk->next].at : r->bytes;
+#define WALK(r, offset, n) {r, offset, n, .at = (r)->start, .next = (r)->blob_start}
 
-    *ret_blob = NULL;
-    if (walk->at < until) {
-        *ret = slice_of(r->at + walk->at, until - walk->at);
-        walk->at = until;
+/* walk_next() advances to the next non-empty chunk, or returns false at the end. */
+static inline bool walk_next(struct walk *w)
+{
+    for (const struct reply *r = w->reply; w->left > 0; w->skip -= w->chunk.len) {
+        size_t until = w->next < r->n_blobs ? r->blobs[w->next].at : r->bytes;
+
+        if (w->at == until && w->next == r->n_blobs) break;
+        const struct reply_blob *b = w->at == until ? &r->blobs[w->next++] : NULL;
+
+        w->chunk = b != NULL ? slice_of(b->from, b->n) : slice_of(r->at + w->at, until - w->at);
+        w->blob = b != NULL ? b->blob : NULL;
+        w->at = until;
+        if (w->skip >= w->chunk.len) continue;
+        w->chunk = slice_of(w->chunk.data + w->skip, MIN(w->chunk.len - w->skip, w->left));
+        w->left -= w->chunk.len;
+        w->skip = 0;
         return true;
     }
-    if (!more) return false;
-    *ret_blob = &r->blobs[walk->next++];
-    *ret = slice_of((*ret_blob)->from, (*ret_blob)->n);
-    return true;
+    return false;
 }
 
 size_t reply_iovecs(const struct reply *reply, size_t offset, struct iovec *ret, size_t cap)
 {
-    struct walk walk = {reply, reply->start, reply->blob_start};
-    const struct reply_blob *blob;
-    struct loom_slice chunk;
     size_t n = 0;
 
-    while (n < cap && walk_next(&walk, &chunk, &blob)) {
-        if (offset >= chunk.len) {
-            offset -= chunk.len;
-            continue;
-        }
-        ret[n].iov_base = (char *)(uintptr_t)chunk.data + offset;
-        ret[n++].iov_len = chunk.len - offset;
-        offset = 0;
-    }
+    for (struct walk w = WALK(reply, offset, SIZE_MAX); n < cap && walk_next(&w);)
+        ret[n++] = (struct iovec){(char *)(uintptr_t)w.chunk.data, w.chunk.len};
     return n;
 }
 
@@ -440,39 +399,16 @@ void reply_cut(struct reply *reply, size_t n)
 
 void reply_copy(struct reply *to, const struct reply *from, size_t offset, size_t n)
 {
-    struct walk walk = {from, from->start, from->blob_start};
-    const struct reply_blob *blob;
-    struct loom_slice chunk;
-
-    while (n > 0 && to->failed == REPLY_NO_FAILURE && walk_next(&walk, &chunk, &blob)) {
-        if (offset >= chunk.len) {
-            offset -= chunk.len;
-            continue;
-        }
-        size_t step = chunk.len - offset < n ? chunk.len - offset : n;
-
-        if (blob == NULL) reply_raw(to, chunk.data + offset, step);
-        else reply_blob_raw(to, blob->blob, chunk.data + offset, step);
-        offset = 0;
-        n -= step;
+    for (struct walk w = WALK(from, offset, n); to->failed == REPLY_NO_FAILURE && walk_next(&w);) {
+        if (w.blob == NULL) reply_raw(to, w.chunk.data, w.chunk.len);
+        else reply_blob_raw(to, w.blob, w.chunk.data, w.chunk.len);
     }
 }
 
 void reply_flatten(const struct reply *reply, size_t offset, char *to, size_t n)
 {
-    struct walk walk = {reply, reply->start, reply->blob_start};
-    const struct reply_blob *blob;
-    struct loom_slice chunk;
-
-    while (n > 0 && walk_next(&walk, &chunk, &blob)) {
-        size_t skip = offset < chunk.len ? offset : chunk.len;
-        size_t step = chunk.len - skip < n ? chunk.len - skip : n;
-
-        memcpy(to, chunk.data + skip, step);
-        offset -= skip;
-        to += step;
-        n -= step;
-    }
+    for (struct walk w = WALK(reply, offset, n); walk_next(&w);)
+        to = mempcpy(to, w.chunk.data, w.chunk.len);
 }
 
 /* take_buffers() gives the buffers of `from` to the empty reply `to`, and returns false if the

@@ -99,12 +99,6 @@ static inline void reply_raw(struct reply *reply, const void *bytes, size_t n)
     memcpy(at, bytes, n);
     reply->bytes += n;
 }
-/* A reply_writer appends the output of a plugin to a reply, which records any failure. */
-struct reply_writer {
-    struct loom_writer writer;
-    struct reply *reply;
-};
-struct reply_writer reply_writer_of(struct reply *reply);
 
 static inline void reply_head_only(struct reply *reply, char mark, uint64_t n)
 {
@@ -114,6 +108,9 @@ static inline void reply_head_only(struct reply *reply, char mark, uint64_t n)
 }
 
 static inline void reply_ok(struct reply *reply) { reply_raw(reply, "+OK\r\n", 5); }
+/* reply_line() writes a type byte, text and CRLF. `mark` is '+' for a simple string, '-' for an
+ * error, ',' for a double or '(' for a big number. */
+void reply_line(struct reply *reply, char mark, const char *text, size_t n);
 /* reply_simple() writes the simple string "+text". text must not contain CR or LF. */
 void reply_simple(struct reply *reply, const char *text);
 

@@ -78,12 +78,9 @@ slow_path:
 static void skip_blank_lines(struct loom_slice *input)
 {
     for (;;) {
-        size_t n = 0;
-        if (input->len >= 1 && input->data[0] == '\n') n = 1;
-        if (input->len >= 2 && input->data[0] == '\r' && input->data[1] == '\n') n = 2;
-        if (n == 0) return;
-        input->data += n;
-        input->len -= n;
+        size_t n = input->len >= 2 && input->data[0] == '\r' ? 2 : 1;
+        if (input->len == 0 || input->data[n - 1] != '\n') return;
+        *input = slice_of(input->data + n, input->len - n);
     }
 }
 
@@ -149,31 +146,14 @@ void resp_batch_free(struct resp_batch *batch)
 
 /* ---- peeking --------------------------------------------------------------------------------- */
 
-/* peek_line() parses the type byte `mark`, a number and CRLF, and advances *at past them. It
- * returns false for any other input. */
-static bool peek_line(const char **at, const char *end, char mark, size_t *ret)
-{
-    const char *p = *at;
-    size_t n = 0;
-
-    if (p == end || *p++ != mark) return false;
-    for (int digits = 0; p < end && *p >= '0' && *p <= '9' && digits < 9; digits++)
-        n = n * 10 + (size_t)(*p++ - '0');
-    if (end - p < 2 || p[0] != '\r' || p[1] != '\n') return false;
-    *at = p + 2;
-    *ret = n;
-    return true;
-}
-
 bool resp_peek_key(struct loom_slice input, struct loom_slice *ret)
 {
     const char *at = input.data, *end = input.data + input.len;
-    size_t n;
+    uint32_t n;
 
-    if (!peek_line(&at, end, '*', &n) || n < 2) return false;
-    if (!peek_line(&at, end, '$', &n) || (size_t)(end - at) < n + 2) return false;
-    at += n + 2;
-    if (!peek_line(&at, end, '$', &n) || (size_t)(end - at) < n) return false;
+    if (at == end || *at != '*' || (at = number(at, end, &n)) == NULL || n < 2) return false;
+    if ((at = number(at, end, &n)) == NULL || end - at <= n + 2 || at[n + 2] != '$') return false;
+    if ((at = number(at + n + 2, end, &n)) == NULL || end - at < n) return false;
     *ret = slice_of(at, n);
     return true;
 }

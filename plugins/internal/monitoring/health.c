@@ -10,6 +10,7 @@
 #include "core/server/module.h"
 #include "plugins/internal/common/http.h"
 #include "plugins/internal/doctor/api.h"
+#include "plugins/internal/monitoring/reply_writer.h"
 
 /* The maximum length of the node's name and of each reason, before JSON escaping. */
 #define STRING_MAX_BYTES 255

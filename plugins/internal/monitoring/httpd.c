@@ -17,6 +17,7 @@
 #include "core/plugin/slow.h"
 #include "core/protocol/reply.h"
 #include "core/server/listen.h"
+#include "plugins/internal/monitoring/reply_writer.h"
 #include "plugins/internal/tls/api.h"
 
 /* A client goes through these states, of which HANDLING occurs only on a route with a handler:
