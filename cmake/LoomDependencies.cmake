@@ -19,7 +19,7 @@ target_link_libraries(loom_libraries INTERFACE
 
 add_library(loom_allocator INTERFACE) # Programs link this. A plugin uses its process's allocator.
 if(LOOM_JEMALLOC)
-    pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc>=5.2)
+    pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc>=5.3)
     # jemalloc is linked even into programs that never call malloc, because their libraries do.
     # These are link options, because CMake may move a library away from the flags around it.
     list(JOIN JEMALLOC_LINK_LIBRARIES , files)

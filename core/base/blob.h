@@ -8,12 +8,12 @@
 /* Once a blob is stored, many threads may read its bytes and none may write them. */
 struct blob {
     uint32_t refs;          /* Reference count, changed by blob_hold() and blob_drop(). */
-    uint32_t trimmed_bytes; /* See blob_trim(). */
+    uint16_t trimmed_pages; /* See blob_trim(). */
+    uint16_t gap_bytes;     /* The unused bytes between this header and the content. */
     uint64_t bytes;
     void (*destroy)(struct blob *blob);
-    /* The bytes follow this header, 8-byte aligned. */
 };
-static inline char *blob_data(struct blob *blob) { return (char *)(blob + 1); }
+static inline char *blob_data(struct blob *blob) { return (char *)(blob + 1) + blob->gap_bytes; }
 static inline struct blob *blob_hold(struct blob *blob)
 {
     __atomic_fetch_add(&blob->refs, 1, __ATOMIC_RELAXED);

@@ -28,17 +28,23 @@ extern int mallctl(const char *name, void *old, size_t *old_bytes, void *new, si
 extern int mallctlnametomib(const char *name, size_t *mib, size_t *n) __attribute__((weak));
 extern int mallctlbymib(const size_t *mib, size_t n, void *old, size_t *old_bytes, void *new,
                         size_t new_bytes) __attribute__((weak));
+extern size_t __sanitizer_get_heap_size(void) __attribute__((weak));
 #define NO_THREAD_CACHE (1 << 8) /* This is MALLOCX_TCACHE_NONE. */
+#define FIRST_ARENA (1 << 20)    /* This is MALLOCX_ARENA(0). */
 #define ALL_ARENAS "4096"        /* This is MALLCTL_ARENAS_ALL. */
 
 /* jemalloc reads this string before main(), and then the MALLOC_CONF environment variable. It
  * enables a background thread that returns memory to the kernel. Returning memory interrupts all
  * processors. Otherwise an allocating thread would do it, possibly with a partition locked, and
- * delays of 7 ms were measured in a virtual machine. */
+ * delays of 7 ms were measured in a virtual machine. A thread also keeps a few freed values for
+ * reuse, because the pages that blob_trim() has given up then stay unused. */
 extern const char *malloc_conf;
-const char *malloc_conf = "background_thread:true,max_background_threads:1";
+const char *malloc_conf = "background_thread:true,max_background_threads:1,"
+                          "tcache_max:131072,tcache_nslots_large:2";
 
 #define PIECE_BYTES (256u << 10)
+#define CACHED_MAX_BYTES 131072u  /* This is tcache_max. */
+#define HUGE_MIN_BYTES (8u << 20) /* These have an arena that returns free pages at once. */
 
 static const struct {
     const char *name;
@@ -183,14 +189,23 @@ static inline bool take_bytes(enum mem_purpose purpose, size_t bytes, size_t siz
 }
 
 /* jemalloc gives an allocation of four pages or more an additional page, to vary its alignment. */
-static __attribute__((noinline)) size_t pad_large(size_t bytes)
-{
-    size_t page = nallocx != NULL ? (size_t)getpagesize() : 0;
+static size_t padding_bytes;
+static bool uses_jemalloc;
 
-    return bytes >= 4 * page ? bytes + page : bytes;
+static __attribute__((constructor)) void examine_allocator(void)
+{
+    bool pads = false;
+
+    /* A preloaded AddressSanitizer replaces malloc() and free(), but not jemalloc's functions. */
+    uses_jemalloc = mallocx != NULL && __sanitizer_get_heap_size == NULL;
+    if (uses_jemalloc) mallctl("opt.cache_oblivious", &pads, &(size_t){sizeof pads}, NULL, 0);
+    padding_bytes = pads ? (size_t)getpagesize() : 0;
 }
 
-static inline size_t with_padding(size_t bytes) { return bytes < 16384 ? bytes : pad_large(bytes); }
+static inline size_t with_padding(size_t bytes)
+{
+    return bytes < 16384 || bytes < 4 * padding_bytes ? bytes : bytes + padding_bytes;
+}
 
 size_t mem_charge_at(const void *at)
 {
@@ -207,10 +222,33 @@ static inline void *count_allocated(enum mem_purpose purpose, void *at, size_t t
     return at;
 }
 
+/* reallocate_value() is realloc() for a large value. Any thread may evict a value, so all use one
+ * arena. Otherwise one arena would collect free pages while another needs new ones. A value begins
+ * at a page, so that it occupies the fewest pages. Only a request without an alignment is served
+ * from the thread's cache, which mostly holds earlier values. */
+static __attribute__((noinline)) void *reallocate_value(void *old, size_t bytes)
+{
+    size_t page = (size_t)getpagesize();
+
+    if (!uses_jemalloc || bytes < 4 * page || bytes >= HUGE_MIN_BYTES) return realloc(old, bytes);
+    void *at = bytes <= CACHED_MAX_BYTES ? mallocx(bytes, FIRST_ARENA) : NULL;
+
+    if ((uintptr_t)at % page != 0) dallocx(at, NO_THREAD_CACHE), at = NULL;
+    if (at == NULL) at = mallocx(bytes, FIRST_ARENA | __builtin_ctzl(page));
+    if (at != NULL && old != NULL) memcpy(at, old, MIN(bytes, malloc_usable_size(old))), free(old);
+    return at;
+}
+
+static inline void *allocate(enum mem_purpose purpose, void *at, size_t bytes)
+{
+    if (bytes >= 16384 && purpose == MEM_BLOB) return reallocate_value(at, bytes);
+    return at != NULL ? realloc(at, bytes ? bytes : 1) : malloc(bytes ? bytes : 1);
+}
+
 void *mem_alloc(enum mem_purpose purpose, size_t bytes)
 {
     if (mem_refuse(purpose) || !take_bytes(purpose, bytes, bytes)) return NULL;
-    return count_allocated(purpose, malloc(bytes ? bytes : 1), bytes, 0);
+    return count_allocated(purpose, allocate(purpose, NULL, bytes), bytes, 0);
 }
 
 void *mem_zalloc(enum mem_purpose purpose, size_t bytes)
@@ -246,7 +284,7 @@ void *mem_realloc(enum mem_purpose purpose, void *at, size_t bytes)
     if (mem_refuse(purpose) || !take_bytes(purpose, taken, bytes)) return NULL;
     /* A measurement during a long copy must not take the new pages for unaccounted memory. */
     count(purpose, (int64_t)taken);
-    void *to = is_tight ? move_in_pieces(at, before, bytes) : realloc(at, bytes ? bytes : 1);
+    void *to = is_tight ? move_in_pieces(at, before, bytes) : allocate(purpose, at, bytes);
 
     count(purpose, -(int64_t)taken);
     return count_allocated(purpose, to, taken, before);
@@ -326,14 +364,6 @@ uint64_t mem_total_used(void)
 
 const char *mem_purpose_name(enum mem_purpose purpose) { return purposes[purpose].name; }
 
-const char *mem_account_name(enum mem_account account)
-{
-    static const char *const names[MEM_ACCOUNTS] = {"server", "data",    "clients",
-                                                    "writes", "scripts", "background"};
-
-    return names[account];
-}
-
 /* ---- fragmentation --------------------------------------------------------------------------- */
 
 static bool read_statistic(const char *name, size_t *ret)
@@ -353,7 +383,7 @@ bool mem_measure_waste(struct mem_waste *ret)
         !read_statistic("stats.arenas." ALL_ARENAS ".large.nmalloc", &n_large) ||
         !read_statistic("stats.arenas." ALL_ARENAS ".large.ndalloc", &n_large_freed))
         return false;
-    allocated += (n_large - n_large_freed) * page; /* See with_padding(). */
+    allocated += (n_large - n_large_freed) * padding_bytes;
     *ret = (struct mem_waste){active > allocated ? active - allocated : 0, n_dirty * page};
     return true;
 }
@@ -397,15 +427,10 @@ static bool is_in_sparse_slab(void *at)
            slab.n_free * 16 > slab.n_regions;
 }
 
-extern size_t __sanitizer_get_heap_size(void) __attribute__((weak));
-
 /* The thread cache is bypassed, because it would hand out the regions that were just vacated.
  * jemalloc itself fills one slab after another. */
 void *mem_relocate(void *at, bool always)
 {
-    /* A preloaded AddressSanitizer replaces malloc() and free(), but not jemalloc's functions. */
-    bool uses_jemalloc = mallocx != NULL && __sanitizer_get_heap_size == NULL;
-
     if (!always && !(uses_jemalloc && is_in_sparse_slab(at))) return at;
     size_t bytes = malloc_usable_size(at);
     void *to = uses_jemalloc ? mallocx(bytes, NO_THREAD_CACHE) : malloc(bytes);

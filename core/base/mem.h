@@ -74,7 +74,6 @@ uint64_t mem_used(enum mem_purpose purpose);
 uint64_t mem_account_used(enum mem_account account);
 uint64_t mem_total_used(void);
 const char *mem_purpose_name(enum mem_purpose purpose);
-const char *mem_account_name(enum mem_account account);
 
 /* This struct describes the memory that the allocator holds beyond the allocations. */
 struct mem_waste {

@@ -61,8 +61,7 @@ static int64_t dry_run_charge_of(const struct store *s, size_t head, uint64_t by
     size_t used = sizeof(struct blob) + bytes, blob = mem_charge_of(used);
 
     if (bytes <= store_inline_max(s, kind)) return (int64_t)arena_charge(head + bytes);
-    if (kind >= ENTRY_TYPE_PACKED)
-        blob -= blob_trimmable_bytes(bytes, mem_capacity_of(used) - used);
+    if (kind >= ENTRY_TYPE_PACKED) blob -= blob_trimmable_bytes(bytes, blob - used);
     return (int64_t)(arena_charge(head + sizeof(struct blob *)) + blob);
 }
 

@@ -144,6 +144,8 @@ static void limit_statistics(struct statistics_reader *f)
 
 static void account_statistics(struct statistics_reader *f, const struct info_memory *m)
 {
+    static const char *const names[MEM_ACCOUNTS] = {"server", "data",    "clients",
+                                                    "writes", "scripts", "background"};
     const struct mem_limit limit = mem_limit_get();
     int64_t available = limit.limit_bytes != 0 ? mem_available_bytes() : 0;
 
@@ -154,8 +156,8 @@ static void account_statistics(struct statistics_reader *f, const struct info_me
     for (enum mem_account i = 0; i < MEM_ACCOUNTS; i++) {
         char field[48];
 
-        snprintf(field, sizeof field, "mem_account_%s", mem_account_name(i));
-        STATISTIC(f, field, m->accounts[i], LABELS("account", mem_account_name(i)),
+        snprintf(field, sizeof field, "mem_account_%s", names[i]);
+        STATISTIC(f, field, m->accounts[i], LABELS("account", names[i]),
                   GAUGE("loomcache_memory_account_bytes", "Allocated memory, by account."));
     }
     STATISTIC(f, "mem_unaccounted", limit.unaccounted_bytes,

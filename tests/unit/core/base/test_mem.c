@@ -1,5 +1,6 @@
 /* This file tests memory accounting and the injection of allocation failures. */
 #include <criterion/criterion.h>
+#include <pthread.h>
 #include <string.h>
 
 #include "core/base/mem.h"
@@ -66,4 +67,26 @@ Test(mem, the_kth_allocation_fails)
     cr_assert_null(mem_realloc(MEM_OTHER, a, 1000), "a stays as it was");
     memset(a, 0, 10);
     mem_free(MEM_OTHER, a);
+}
+
+extern int mallctl(const char *name, void *old, size_t *old_bytes, void *new, size_t new_bytes) __attribute__((weak));
+
+static void *allocate_value(void *bytes) { return mem_alloc(MEM_BLOB, *(size_t *)bytes); }
+
+Test(mem, large_values_of_all_threads_share_an_arena_and_begin_at_a_page)
+{
+    for (size_t bytes = 32768; bytes <= 4 << 20; bytes *= 2) {
+        pthread_t thread;
+        unsigned arena = 0;
+        void *at;
+
+        cr_assert_eq(pthread_create(&thread, NULL, allocate_value, &bytes), 0);
+        pthread_join(thread, &at);
+        cr_assert_eq(mem_used(MEM_BLOB), mem_charge_of(bytes));
+        if (mallctl != NULL) {
+            cr_assert_eq(mallctl("arenas.lookup", &arena, &(size_t){sizeof arena}, &at, sizeof at), 0);
+            cr_assert(arena == 0 && (uintptr_t)at % 4096 == 0, "%p is in arena %u", at, arena);
+        }
+        mem_free(MEM_BLOB, at);
+    }
 }
