@@ -26,8 +26,7 @@ struct resp_pending *pending_new(void)
 void pending_free(struct resp_pending *p)
 {
     if (p->moved_bytes != 0) mem_transfer(MEM_BUFFER, MEM_BLOB, p->moved_bytes);
-    if (p->blobs != NULL)
-        for (uint32_t i = 0; i < p->n_args; i++) blob_drop(p->blobs[i]);
+    for (uint32_t i = 0; p->blobs != NULL && i < p->n_args; i++) blob_drop(p->blobs[i]);
     blob_drop(p->blob);
     mem_free(MEM_BUFFER, p->blobs);
     mem_free(MEM_BUFFER, p->args);
@@ -45,16 +44,13 @@ static enum pending_result protocol_error(char *error, const char *text)
 /* args_grow() doubles the capacity of the argument arrays, up to the announced number. */
 static bool args_grow(struct resp_pending *p)
 {
-    uint32_t capacity = p->args_capacity ? p->args_capacity * 2 : 8;
-    struct loom_slice *args;
-    struct blob **blobs;
+    uint32_t capacity = MIN(p->args_capacity ? p->args_capacity * 2 : 8, p->n_expected);
+    struct loom_slice *args = mem_realloc(MEM_BUFFER, p->args, capacity * sizeof *args);
 
-    if (capacity > p->n_expected) capacity = p->n_expected;
-    args = mem_realloc(MEM_BUFFER, p->args, capacity * sizeof *args);
     if (args == NULL) return false;
     p->args = args;
     if (p->blobs != NULL) {
-        blobs = mem_realloc(MEM_BUFFER, p->blobs, capacity * sizeof(struct blob *));
+        struct blob **blobs = mem_realloc(MEM_BUFFER, p->blobs, capacity * sizeof(struct blob *));
         if (blobs == NULL) return false;
         memset(blobs + p->args_capacity, 0, (capacity - p->args_capacity) * sizeof(struct blob *));
         p->blobs = blobs;
@@ -86,11 +82,11 @@ static bool args_push(struct resp_pending *p)
  * full announced length is allocated once an eighth of it has arrived. */
 static bool blob_grow(struct resp_pending *p, uint64_t capacity)
 {
-    uint64_t all = p->body_bytes + 2;
-    struct blob *blob;
+    uint64_t all = p->whole_bytes;
 
     if (capacity + DIRECT_READ_MIN_BYTES > all || p->n_body >= all / 8) capacity = all;
-    blob = p->blob ? blob_resize(p->blob, capacity) : blob_new(capacity);
+    struct blob *blob = p->blob ? blob_resize(p->blob, capacity) : blob_new(capacity);
+
     if (blob == NULL) return false;
     uint64_t grown = capacity - (p->blob ? p->blob_capacity : 0);
 
@@ -100,6 +96,13 @@ static bool blob_grow(struct resp_pending *p, uint64_t capacity)
     p->blob_capacity = capacity;
     p->body = blob_data(blob);
     return true;
+}
+
+/* blob_begin() allocates only for the bytes at hand, so that the rest can wait for memory. The rest
+ * is included if it is too small to wait, or smaller than the part that growing would copy. */
+static bool blob_begin(struct resp_pending *p, size_t at_hand)
+{
+    return blob_grow(p, p->body_bytes > MAX(MEM_STEP_BYTES, 2 * at_hand) ? at_hand : p->body_bytes);
 }
 
 bool resp_reserve(struct resp_pending *p)
@@ -176,28 +179,22 @@ static enum pending_result length_feed(struct resp_pending *p, const struct resp
     if (p->n_taken + (uint64_t)n + 2 > limits->max_command_bytes)
         return protocol_error(error, "command exceeds the maximum size");
     p->body_bytes = (uint64_t)n;
+    p->whole_bytes = p->body_bytes + 2;
     p->n_body = 0;
     p->n_line = 0;
     p->state = PENDING_BODY;
-    /* The blob begins with the bytes at hand, so that the rest can wait for memory. */
     if ((uint64_t)n >= limits->big_bulk_bytes || (uint64_t)n >= BLOB_FIRST_BYTES)
-        return blob_grow(p, n <= MEM_STEP_BYTES ? MEM_STEP_BYTES : input->len) ? PENDING_READY
-                                                                               : PENDING_NOMEM;
-    p->body = scratch_take(&p->scratch, p->body_bytes + 2);
+        return blob_begin(p, input->len) ? PENDING_READY : PENDING_NOMEM;
+    p->body = scratch_take(&p->scratch, p->whole_bytes);
     return p->body ? PENDING_READY : PENDING_NOMEM;
 }
 
 static enum pending_result body_feed(struct resp_pending *p, struct loom_slice *input, char *error)
 {
-    uint64_t all = p->body_bytes + 2;
+    while (p->n_body < p->whole_bytes && input->len > 0) {
+        if (!resp_reserve(p)) return PENDING_NOMEM;
+        uint64_t n = MIN((p->blob ? p->blob_capacity : p->whole_bytes) - p->n_body, input->len);
 
-    while (p->n_body < all && input->len > 0) {
-        uint64_t capacity = p->blob ? p->blob_capacity : all, n;
-        if (capacity == p->n_body) {
-            if (!resp_reserve(p)) return PENDING_NOMEM;
-            continue;
-        }
-        n = capacity - p->n_body < input->len ? capacity - p->n_body : input->len;
         memcpy(p->body + p->n_body, input->data, n);
         input->data += n;
         input->len -= n;
@@ -206,8 +203,8 @@ static enum pending_result body_feed(struct resp_pending *p, struct loom_slice *
     }
     /* The CRLF is checked only when both bytes have arrived, so that the result does not depend on
      * how the input was split. */
-    if (p->n_body < all) return PENDING_NEED_MORE;
-    if (memcmp(p->body + p->body_bytes, "\r\n", 2) != 0)
+    if (p->n_body < p->whole_bytes) return PENDING_NEED_MORE;
+    if (memcmp(p->body + p->body_bytes, "\r\n", p->whole_bytes - p->body_bytes) != 0)
         return protocol_error(error, "expected CRLF after a bulk string");
     if (!args_push(p)) return PENDING_NOMEM;
     p->state = PENDING_LENGTH;
@@ -254,12 +251,10 @@ static enum pending_result inline_ready(struct resp_pending *p, char *error)
 static enum pending_result inline_feed(struct resp_pending *p, const struct resp_limits *limits,
                                        struct loom_slice *input, char *error)
 {
-    const char *newline;
-    size_t n;
-
     if (input->len == 0) return PENDING_NEED_MORE;
-    newline = memchr(input->data, '\n', input->len);
-    n = newline ? (size_t)(newline - input->data) : input->len;
+    const char *newline = memchr(input->data, '\n', input->len);
+    size_t n = newline ? (size_t)(newline - input->data) : input->len;
+
     if (p->n_text + n > limits->max_inline_bytes)
         return protocol_error(error, "too big inline request");
     n += newline != NULL;
@@ -290,10 +285,18 @@ enum pending_result pending_feed(struct resp_pending *p, const struct resp_limit
     return r;
 }
 
+bool resp_expect(struct resp_pending **pending, uint64_t bytes, size_t at_hand)
+{
+    if ((*pending = pending_new()) == NULL) return false;
+    **pending = (struct resp_pending){
+        .state = PENDING_BODY, .n_expected = 1, .body_bytes = bytes, .whole_bytes = bytes};
+    return blob_begin(*pending, at_hand);
+}
+
 bool resp_read_buffer(struct resp_pending *p, char **ret_at, size_t *ret_bytes)
 {
     if (p == NULL || p->blob == NULL) return false;
-    if (p->body_bytes + 2 - p->n_body < DIRECT_READ_MIN_BYTES) return false;
+    if (p->whole_bytes - p->n_body < DIRECT_READ_MIN_BYTES) return false;
     /* If the blob cannot grow, resp_parse() will fail in the same way and report the error. */
     if (!resp_reserve(p)) return false;
     *ret_at = p->body + p->n_body;
@@ -318,18 +321,17 @@ size_t resp_pending_bytes(const struct resp_pending *p)
 
 uint64_t resp_missing_bytes(const struct resp_pending *p)
 {
-    if (p == NULL || p->n_args == 0) return 0;
+    if (p == NULL || (p->n_args == 0 && p->blob == NULL)) return 0;
     bool is_in_body = p->state == PENDING_BODY, is_typical = is_in_body && p->blob == NULL;
     uint64_t known = p->n_taken - (is_in_body ? p->n_body : 0) + (is_typical ? p->body_bytes : 0);
-    uint64_t each = known / (p->n_args + is_typical) + sizeof *p->args;
+    uint64_t each = known / MAX(p->n_args + is_typical, 1) + sizeof *p->args;
 
-    return (p->blob != NULL ? p->body_bytes + 2 - p->blob_capacity : 0) +
+    return (p->blob != NULL ? p->whole_bytes - p->blob_capacity : 0) +
            (p->n_expected - p->n_args - is_in_body) * each;
 }
 
 void resp_forget(struct resp_pending **pending)
 {
-    if (*pending == NULL) return;
-    pending_free(*pending);
+    if (*pending != NULL) pending_free(*pending);
     *pending = NULL;
 }

@@ -31,10 +31,10 @@ struct resp_pending {
     char *text; /* The line of an inline command. */
     size_t n_text, text_capacity;
 
-    /* In state BODY, `body` receives the argument and its CRLF (body_bytes + 2 bytes). It points
+    /* In state BODY, `body` receives the argument and its CRLF (whole_bytes in all). It points
      * into scratch memory or into a blob. */
     char *body;
-    uint64_t body_bytes, n_body;
+    uint64_t body_bytes, whole_bytes, n_body;
     struct blob *blob;
     uint64_t blob_capacity; /* The blob grows as bytes arrive. */
     uint64_t blobs_bytes;   /* The total length of the complete arguments that are in blobs. */

@@ -106,6 +106,10 @@ void resp_release(struct resp_batch *batch);
 /* resp_batch_free() is like resp_release(), but keeps no memory for reuse. */
 void resp_batch_free(struct resp_batch *batch);
 
+/* resp_expect() is for other protocols. The next `bytes` bytes of any content become a command with
+ * one argument, in a blob. at_hand of them have arrived. It returns false if memory ran out. */
+bool resp_expect(struct resp_pending **pending, uint64_t bytes, size_t at_hand);
+
 /* resp_read_buffer() returns true if a large argument is being received. The caller may then read
  * up to *ret_bytes bytes from the socket directly to *ret_at. After reading n bytes, it calls
  * resp_filled() and then resp_parse() with empty input. If the result is false, the caller reads

@@ -38,6 +38,7 @@
 /* The maximum number of direct writes per flush. The rest goes to the output buffer. */
 #define WRITE_ROUNDS 16
 #define READ_ROUNDS 32 /* The maximum number of reads per connection and event-loop iteration. */
+#define SHORT_READ_BYTES 4096
 #define UNSENT_BYTES_MAX (32 << 10)
 
 /* ---- opening and closing --------------------------------------------------------------------- */
@@ -482,10 +483,12 @@ void conn_read_buffer(struct conn *conn, uv_buf_t *ret)
 
     if (conn->pending != NULL && resp_read_buffer(conn->pending, &ret->base, &ret->len)) return;
     ret->base = loop->read_buffer + loop->read_used;
-    /* The beginnings of many large requests must not fill the memory for which they will wait. */
-    bool is_queued = LOAD_RELAXED(loop->server->memory_queue.first) != NULL;
+    /* The beginning of a large value must be copied, but the rest is read into its blob. The
+     * beginnings of many large requests must also not fill the memory for which they will wait. */
+    bool is_short = (conn->sends_large && conn->pending == NULL) ||
+                    LOAD_RELAXED(loop->server->memory_queue.first) != NULL;
 
-    ret->len = is_queued || !mem_is_available(MEM_LARGE_BYTES) ? 4096 : LOOP_READ_BYTES;
+    ret->len = is_short || !mem_is_available(MEM_LARGE_BYTES) ? SHORT_READ_BYTES : LOOP_READ_BYTES;
 }
 
 /* conn_received() queues a small read until the end of the event-loop iteration, when all such
@@ -516,11 +519,13 @@ __attribute__((always_inline)) inline void conn_received(struct conn *conn, ssiz
     if (conn->http || conn->closing != CONN_OPEN) return; /* Discard the input. */
     loop_time(loop);
     if (buffer->base != loop->read_buffer + loop->read_used) {
+        conn->sends_large = true;
         resp_filled(conn->pending, (size_t)n);
         serve_counted(conn, slice_of(NULL, 0));
         return;
     }
     if (conn->pending != NULL || (size_t)n == buffer->len) {
+        conn->sends_large &= (size_t)n != buffer->len;
         serve_counted(conn, slice_of(buffer->base, (size_t)n));
         return;
     }
@@ -559,6 +564,7 @@ static void on_readable(uv_stream_t *stream, ssize_t status, const uv_buf_t *emp
         if (n < 0 && (errno == EAGAIN || errno == EINTR)) return;
         conn_received(conn, n > 0 ? n : n == 0 ? UV_EOF : uv_translate_sys_error(errno), &buffer);
         if (n != (long)buffer.len || i == READ_ROUNDS || stream->read_cb == NULL) return;
+        if (conn->sends_large && conn->pending == NULL) return; /* The value filled its blob. */
     }
 }
 

@@ -95,9 +95,10 @@ struct conn {
     uint8_t closing; /* An enum conn_state. */
     bool http;  /* True after an HTTP response. Input is then discarded until the peer closes. */
     bool ended; /* True once the peer has shut down its sending side. */
-    bool is_cut_off; /* True if it is still sending a request that was refused. */
-    bool draining;   /* True if the connection closes after its next reply. */
-    bool queued;     /* True while its input is in loop->reads and has not been served. */
+    bool is_cut_off;  /* True if it is still sending a request that was refused. */
+    bool draining;    /* True if the connection closes after its next reply. */
+    bool queued;      /* True while its input is in loop->reads and has not been served. */
+    bool sends_large; /* True if its next request probably has a large value. */
 };
 
 static inline struct conn *conn_of(struct session *session)

@@ -242,6 +242,24 @@ Test(resp, many_large_arguments)
     cr_assert_eq(mem_used(MEM_BLOB) + mem_used(MEM_BUFFER), 0);
 }
 
+Test(resp, a_value_that_has_half_arrived_is_not_moved_again)
+{
+    struct loom_slice stream = big_set(100000), input = slice_of(stream.data, 65536);
+    struct resp_batch batch = {0};
+    struct resp_pending *pending = NULL;
+    struct resp_command command;
+    char *at;
+    size_t capacity;
+
+    cr_assert_eq(resp_parse(&batch, &pending, &usual, &input, &command), RESP_MORE);
+    mem_fail_at(0);
+    cr_assert(resp_read_buffer(pending, &at, &capacity));
+    cr_assert(mem_count() == 0 && capacity > 100000 - 65536);
+    resp_forget(&pending);
+    resp_batch_free(&batch);
+    free((void *)(uintptr_t)stream.data);
+}
+
 Test(resp, a_command_can_keep_the_blob)
 {
     struct loom_slice stream = big_set(100000), input = slice_of(stream.data, 1000);

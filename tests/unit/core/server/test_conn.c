@@ -212,3 +212,39 @@ Test(conn, it_does_not_leave_while_a_command_is_read_and_not_served)
     close(fds[1]);
     close(others[1]);
 }
+
+static size_t next_read_bytes;
+
+static void note_next_read(struct loop *own, void *unused)
+{
+    uv_buf_t buffer;
+
+    (void)unused;
+    conn_read_buffer(LIST_FIRST(&own->conns), &buffer);
+    __atomic_store_n(&next_read_bytes, buffer.len, __ATOMIC_RELEASE);
+}
+
+/* next_read_after_set() returns the size of the read that follows a SET with a value of this size. */
+static size_t next_read_after_set(size_t bytes)
+{
+    static char request[150000];
+    size_t n = (size_t)sprintf(request, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%zu\r\n", bytes);
+
+    memcpy(request + n + bytes, "\r\n", 2);
+    say(fds[1], request, n + bytes + 2);
+    cr_assert_eq(read(fds[1], request, 5), 5);
+    cr_assert_eq(loop_post(loop, note_next_read, NULL), 0);
+    while ((n = __atomic_exchange_n(&next_read_bytes, 0, __ATOMIC_ACQUIRE)) == 0) usleep(100);
+    return n;
+}
+
+/* Only the bytes of the first read are copied to the blob of a large value. */
+Test(conn, the_first_read_is_short_while_the_client_sends_large_values)
+{
+    listen_pass_to(loop, fds[0]);
+    cr_assert_eq(next_read_after_set(140000), 4096);
+    cr_assert_eq(next_read_after_set(10), 4096);
+    cr_assert_eq(next_read_after_set(40000), 4096);
+    cr_assert_eq(next_read_after_set(8000), LOOP_READ_BYTES);
+    close(fds[1]);
+}
