@@ -25,10 +25,10 @@
 #define RATE_TOLERANCE 1.5  /* The rate changes only if it is wrong by this factor. */
 #define SHARE_TOLERANCE 1.1 /* This is the same for the share of the limits that the node leads. */
 
-/* Unused CPU time is saved for this long. A part of the budget is kept for these savings and for
- * the costs outside advisor_step(). */
-#define SAVINGS_MS 15000.0
-#define RESUME_MS 2500.0 /* A pause lasts until the time of this period has been saved. */
+/* Unused CPU time is saved for this long. A part of the budget is kept for the costs outside
+ * advisor_step(), and for these savings, so that the budget holds over any ten seconds. */
+#define SAVINGS_MS 2000.0
+#define RESUME_MS 1000.0 /* A pause lasts until the time of this period has been saved. */
 #define BUDGET_USED 0.8
 #define QUEUEING_NS 50u /* The CPU time that an I/O thread spends on one event. */
 

@@ -169,3 +169,27 @@ Test(advisor, pauses_when_its_cpu_time_is_used_up_and_resumes_later)
     advisor_free(advisor);
     store_close(store);
 }
+
+/* A cache of large values has so few keys that all of them are sampled at first. */
+Test(advisor, keeps_its_budget_in_the_first_ten_seconds)
+{
+    const struct workload w = {0};
+    struct store *store = open_cache("lru", 0, 100);
+    struct advisor *advisor = advisor_new(store, &candidates, false, NULL, NULL);
+    struct advisor_input input = {advisor_scope_of(store), "lru", 1, 1};
+    uint64_t spent_ns = 0, step_max_ns = 0;
+
+    for (uint32_t number = 0; input.now_ms <= 10000; input.now_ms += 10) {
+        input.scope = advisor_scope_of(store);
+        const struct advisor_costs costs = advisor_step(advisor, &input);
+        uint64_t step_ns = costs.n_events > 0 ? costs.cpu_ns : 0;
+
+        spent_ns += step_ns;
+        if (step_ns > step_max_ns) step_max_ns = step_ns;
+        for (uint32_t i = 0; i < 400; i++) look_aside(store, &w, number++, 0, START_MS);
+    }
+    /* The cost of a step is known only afterward. */
+    cr_assert_leq(spent_ns, 100000000 + step_max_ns);
+    advisor_free(advisor);
+    store_close(store);
+}
