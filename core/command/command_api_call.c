@@ -2,6 +2,7 @@
  * loomcache/command.h documents them. */
 #include <setjmp.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "core/base/blob.h"
 #include "core/base/clock.h"
@@ -55,13 +56,8 @@ __attribute__((noinline)) static void reply_of_kind(struct reply *reply, enum lo
         if (reply->proto == 3) reply_sized(reply, '=', at, bytes);
         else reply_bulk(reply, (const char *)at + VERBATIM_BYTES, bytes - VERBATIM_BYTES);
     } else {
-        char *to = reply_reserve(reply, bytes + 3);
-
-        if (to == NULL) return;
-        *to++ = is_number || kind == LOOM_REPLY_SIMPLE_ERROR ? (char)kind : '+';
-        if (bytes > 0) memcpy(to, at, bytes);
-        memcpy(to + bytes, "\r\n", 2);
-        reply_commit(reply, to + bytes + 2);
+        reply_line(reply, is_number || kind == LOOM_REPLY_SIMPLE_ERROR ? (char)kind : '+', at,
+                   bytes);
     }
 }
 
@@ -340,6 +336,48 @@ static int host_value_set(struct loom_call *c, uint32_t key, const struct loom_t
 
     if (packed.len > STORE_VALUE_MAX) return command_api_failed(command_api_of(c), LOOM_E_LIMIT);
     return command_api_put(command_api_of(c), key, &put, expires_ms);
+}
+
+/* prefixed_argument() returns the blob of the argument `data`, extended by the bytes of its gap
+ * that `prefix` needs, or NULL. A log or an undo record may still need the blob as it is. */
+static struct blob *prefixed_argument(const struct call *call, size_t prefix,
+                                      struct loom_slice data)
+{
+    for (uint32_t i = 0; call->blobs != NULL && i < call->argc && !effects_are_recorded(); i++) {
+        struct blob *blob = call->blobs[i];
+
+        if (blob == NULL || blob_data(blob) != data.data || blob->bytes != data.len) continue;
+        if (blob->gap_bytes < prefix || blob->trimmed_pages != 0 || LOAD_ACQUIRE(blob->refs) != 1)
+            break;
+        blob->gap_bytes -= (uint16_t)prefix;
+        blob->bytes += prefix;
+        return blob_hold(blob);
+    }
+    return NULL;
+}
+
+static int host_value_set_parts(struct loom_call *c, uint32_t key, const struct loom_type *type,
+                                const struct loom_slice *parts, uint32_t n, uint64_t expires_ms)
+{
+    struct command_api_call *api = command_api_of(c);
+    struct store_put put = {.kind = types_kind(type), .is_update = true};
+
+    for (uint32_t i = 0; i < n; i++) put.value.len += MIN(parts[i].len, STORE_VALUE_MAX + 1);
+    if (put.value.len > STORE_VALUE_MAX) return command_api_failed(api, LOOM_E_LIMIT);
+    if (command_api_is_dry_run(api)) return command_api_put(api, key, &put, expires_ms);
+    if (n == 2 && (put.blob = prefixed_argument(api->call, parts[0].len, parts[1])) != NULL) n = 1;
+    else if ((put.blob = blob_new(put.value.len)) == NULL)
+        return command_api_failed(api, LOOM_E_NOMEM);
+    char *to = blob_data(put.blob);
+
+    put.value.data = to;
+    for (uint32_t i = 0; i < n; i++)
+        if (parts[i].len > 0) to = mempcpy(to, parts[i].data, parts[i].len);
+    if (type != NULL && put.value.len > STORE_INLINE_MAX) blob_trim(put.blob);
+    int rc = command_api_put(api, key, &put, expires_ms);
+
+    blob_drop(put.blob);
+    return rc;
 }
 
 static int host_object_store(struct loom_call *c, uint32_t key, struct loom_object created,
@@ -756,6 +794,7 @@ const struct loom_call_host command_api_host = {
     .key_reserve = host_key_reserve,
     .value_get = host_value_get,
     .value_set = host_value_set,
+    .value_set_parts = host_value_set_parts,
     .string_get = command_api_string_get,
     .string_set_arg = command_api_string_set_arg,
     .string_build = command_api_string_build,

@@ -540,6 +540,12 @@ static int guard_value_set(struct loom_call *c, uint32_t key, const struct loom_
     if (!may_touch(c, key, true) || !may_be(c, type, false)) return LOOM_E_INVALID;
     return guard_of(c)->real->value_set(c, key, type, packed, expires_ms);
 }
+static int guard_value_set_parts(struct loom_call *c, uint32_t key, const struct loom_type *type,
+                                 const struct loom_slice *parts, uint32_t n, uint64_t expires_ms)
+{
+    if (!may_touch(c, key, true) || !may_be(c, type, false)) return LOOM_E_INVALID;
+    return guard_of(c)->real->value_set_parts(c, key, type, parts, n, expires_ms);
+}
 static bool may_change_object(struct loom_call *c, uint32_t key)
 {
     if (!may_touch(c, key, true)) return false;
@@ -692,6 +698,7 @@ static void guard_open(struct guard *guard, struct command_api_call *api, bool n
     host->value_get = guard_value_get;
     host->key_has_type = guard_key_has_type;
     host->value_set = guard_value_set;
+    host->value_set_parts = guard_value_set_parts;
     host->object_modify = guard_object_modify;
     host->object_new = guard_object_new;
     host->object_store = guard_object_store;

@@ -488,12 +488,12 @@ static uint64_t input_need(const struct conn *conn, uint64_t held, uint64_t byte
 }
 
 /* The rest of an admitted request is reserved. Requests would otherwise grow side by side, until
- * they leave no memory in which one of them could run. Only RESP tells the size of a request. */
+ * they leave no memory in which one of them could run. A protocol may not tell the size. */
 bool conn_memory_holds_input(struct conn *conn)
 {
     const struct server *server = conn->loop->server;
     uint64_t held = conn_input_bytes(conn);
-    uint64_t missing = conn->protocol != NULL ? held : resp_missing_bytes(conn->pending);
+    uint64_t missing = conn->pending == NULL ? held : resp_missing_bytes(conn->pending);
     uint64_t bytes = input_need(conn, held, missing);
     uint64_t budget = bytes != 0 ? conn_memory_budget(server) : 0;
     bool was_held = wait_of(conn)->holds_input;

@@ -13,7 +13,7 @@
 
 /* This struct is the beginning of the plugin's state for one connection. */
 struct conn_protocol {
-    size_t input_bytes; /* The memory of an incomplete request, or 0 if there is none. */
+    size_t input_bytes; /* The memory of an incomplete request that is not in conn->pending. */
     size_t note_bytes;  /* The memory that is needed to translate the pending replies. */
 };
 
@@ -40,7 +40,7 @@ void conn_execute(struct conn *conn, const struct execute_item *items, size_t n)
 /* conn_input_bytes() returns the memory of the connection's incomplete command. */
 static inline size_t conn_input_bytes(const struct conn *conn)
 {
-    return conn->protocol != NULL ? conn->protocol->input_bytes : resp_pending_bytes(conn->pending);
+    return (conn->protocol ? conn->protocol->input_bytes : 0) + resp_pending_bytes(conn->pending);
 }
 
 /* conn_refusal() returns the text with which a socket is refused for the RESP error `message`. */

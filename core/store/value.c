@@ -53,13 +53,13 @@ int value_pack(const struct store *store, const struct store_put *put, struct st
     *ret_made = NULL;
     if (LOAD_RELAXED(store->compress) == STORE_COMPRESS_LZ4 && put->kind == ENTRY_TYPE_STRING)
         *ret_made = try_lz4(store, ret);
-    if (ret->bytes <= store->inline_max && put->kind != ENTRY_TYPE_OBJECT) return 0;
+    if (ret->bytes <= store_inline_max(store, put->kind) && put->kind != ENTRY_TYPE_OBJECT)
+        return 0;
     if (put->kind == ENTRY_TYPE_OBJECT ||
         (put->blob != NULL && ret->at == blob_data(put->blob) && ret->bytes == put->blob->bytes)) {
         ret->blob = put->blob;
         return 0;
     }
-    if (ret->bytes <= store_inline_max(store, put->kind)) return 0;
     ret->blob = blob_new(ret->bytes);
     if (ret->blob != NULL && put->kind >= ENTRY_TYPE_PACKED) blob_trim(ret->blob);
     if (ret->blob != NULL) ret->at = memcpy(blob_data(ret->blob), ret->at, ret->bytes);

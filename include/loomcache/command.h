@@ -575,6 +575,8 @@ struct loom_call_host {
     bool (*block)(struct loom_call *, const struct loom_wait *wait);
     bool (*interrupted)(struct loom_call *);
     int64_t (*clock_skew_ms)(struct loom_call *);
+    int (*value_set_parts)(struct loom_call *, uint32_t key, const struct loom_type *type,
+                           const struct loom_slice *parts, uint32_t n_parts, uint64_t expires_ms);
     /* --- 1.0 --- */
 };
 
@@ -811,6 +813,17 @@ static inline int loom_value_set(struct loom_call *call, uint32_t key, const str
                                  struct loom_slice packed, uint64_t expires_ms)
 {
     return call->host->value_set(call, key, type, packed, expires_ms);
+}
+
+/* loom_value_set_parts() is like loom_value_set() for the concatenation of n_parts parts, which may
+ * lie inside the key's current value.
+ * Cost: one allocation, and a large value is copied only once. If the parts are a short header and
+ * a large argument from a protocol plugin, the receive buffer usually becomes the value instead. */
+static inline int loom_value_set_parts(struct loom_call *call, uint32_t key,
+                                       const struct loom_type *type, const struct loom_slice *parts,
+                                       uint32_t n_parts, uint64_t expires_ms)
+{
+    return call->host->value_set_parts(call, key, type, parts, n_parts, expires_ms);
 }
 
 /* ---- strings --------------------------------------------------------------------------------- */

@@ -7,7 +7,6 @@
 #define FLAGS_SHIFT 2
 #define WIDE_CAS 16u
 #define HEADER_MIN_BYTES 8u
-#define HEADER_MAX_BYTES 13u
 #define ON_STACK_BYTES 2048u
 
 /* A generated CAS number is a time in milliseconds, followed by this many bits of a counter. */
@@ -43,7 +42,7 @@ static inline bool mc_item_decode(struct loom_slice packed, struct mc_item *item
     return item->cas != 0;
 }
 
-/* mc_item_encode() returns the size of the header. It may write HEADER_MAX_BYTES bytes. */
+/* mc_item_encode() returns the size of the header. It may write 13 bytes. */
 static size_t mc_item_encode(const struct mc_item *item, char *to)
 {
     unsigned size_code = (item->flags > 0) + (item->flags > UINT8_MAX) + (item->flags > UINT16_MAX);
@@ -93,24 +92,26 @@ int mc_item_load(struct loom_call *c, enum loom_lookup mode, struct mc_item *ret
 
 int mc_item_save(struct loom_call *c, const struct mc_item *item, struct loom_slice suffix)
 {
-    char on_stack[ON_STACK_BYTES];
-    size_t max_bytes = HEADER_MAX_BYTES + item->data.len + suffix.len;
+    const struct loom_type *type = item->is_string ? NULL : &mc_item_type;
+    char packed[ON_STACK_BYTES];
+    int rc;
 
     if (item->expires_ms == MC_ITEM_EXPIRED_MS) {
         loom_key_delete(c, 0);
         return 0;
     }
-    char *packed = max_bytes <= sizeof on_stack ? on_stack : loom_temp_alloc(c, max_bytes);
-
-    if (packed == NULL) return LOOM_E_NOMEM;
     size_t len = item->is_string ? 0 : mc_item_encode(item, packed);
 
-    memcpy(packed + len, item->data.data, item->data.len);
-    len += item->data.len;
-    if (suffix.len > 0) memcpy(packed + len, suffix.data, suffix.len);
-    int rc = loom_value_set(c, 0, item->is_string ? NULL : &mc_item_type,
-                            loom_slice_of(packed, len + suffix.len), item->expires_ms);
+    if (len + item->data.len + suffix.len > sizeof packed) {
+        const struct loom_slice parts[] = {{packed, len}, item->data, suffix};
 
+        rc = loom_value_set_parts(c, 0, type, parts, suffix.len > 0 ? 3 : 2, item->expires_ms);
+    } else {
+        memcpy(packed + len, item->data.data, item->data.len);
+        len += item->data.len;
+        if (suffix.len > 0) memcpy(packed + len, suffix.data, suffix.len);
+        rc = loom_value_set(c, 0, type, loom_slice_of(packed, len + suffix.len), item->expires_ms);
+    }
     if (rc == 0)
         loom_key_notify(c, 0, item->is_string ? LOOM_EVENT_STRING : LOOM_EVENT_MODULE, c->name);
     return rc;

@@ -11,15 +11,23 @@
 /* The size of an incomplete request before a login, which is that of an inline command. */
 #define UNAUTHENTICATED_INPUT_MAX_BYTES (64u << 10)
 #define LARGE_INPUT_BYTES (256u << 10)
+/* A request gets no blob until this much of it has arrived. */
+#define BLOB_AT_HAND_BYTES 4096u
+/* An argument takes over the blob of its request if it leaves at most this many bytes unused. */
+#define BLOB_UNUSED_MAX_BYTES 1024u
+
+static const struct resp_limits protocol_limits = RESP_LIMITS;
 
 /* This struct collects the commands from one read. */
 struct protocol_batch {
     struct loom_requests public; /* This member must be first: protocol_submit() casts it. */
     struct conn *conn;
     struct loom_slice input; /* All input that stays valid until the commands have run. */
-    uint32_t n_submits;      /* The calls of submit() by the running parse(). */
-    const char *fault;       /* The rule that the plugin has broken, or NULL. */
-    bool has_failed;         /* True if memory ran out, or if a command exceeds a limit. */
+    struct blob
+        *blob; /* The blob of the request that is being parsed, until an argument takes it. */
+    uint32_t n_submits; /* The calls of submit() by the running parse(). */
+    const char *fault;  /* The rule that the plugin has broken, or NULL. */
+    bool has_failed;    /* True if memory ran out, or if a command exceeds a limit. */
     size_t n;
     struct execute_item items[EXECUTE_BATCH + LOOM_PROTOCOL_SUBMITS_MAX];
 };
@@ -41,7 +49,29 @@ static bool protocol_breaks_pairing(struct loom_slice name)
     }
 }
 
-/* protocol_add_command() copies argv, and every argument that does not lie in the input. */
+/* protocol_give_blob() narrows the blob of the request to argument i, if that nearly fills it. The
+ * bytes before the argument become the gap, into which a command may write a header. */
+static bool protocol_give_blob(struct protocol_batch *b, struct execute_item *item, uint32_t i)
+{
+    struct blob *blob = b->blob;
+    const struct loom_slice arg = item->argv[i];
+    uintptr_t offset = (uintptr_t)arg.data - (uintptr_t)blob_data(blob);
+
+    if (blob->bytes - arg.len > BLOB_UNUSED_MAX_BYTES || offset > blob->bytes - arg.len)
+        return false;
+    size_t bytes = item->argc * sizeof(struct blob *);
+    struct blob **blobs = scratch_take(&b->conn->loop->batch.scratch, bytes);
+
+    if (blobs == NULL) return false;
+    item->blobs = memset(blobs, 0, bytes);
+    blobs[i] = blob;
+    blob->gap_bytes = (uint16_t)offset;
+    blob->bytes = arg.len;
+    b->blob = NULL;
+    return true;
+}
+
+/* protocol_add_command() copies argv, and every argument that is not in the input or a blob. */
 static bool protocol_add_command(struct protocol_batch *b, uint32_t argc,
                                  const struct loom_slice *argv)
 {
@@ -52,16 +82,18 @@ static bool protocol_add_command(struct protocol_batch *b, uint32_t argc,
     struct loom_slice *copy = scratch_take(&loop->batch.scratch, argc * sizeof *copy);
 
     if (copy == NULL) return false;
+    b->items[b->n] = (struct execute_item){argc, copy, NULL};
     for (uint32_t i = 0; i < argc; i++) {
         copy[i] = argv[i];
         if (argv[i].len > bulk_max) return false;
         if ((uintptr_t)argv[i].data - (uintptr_t)b->input.data < b->input.len) continue;
+        if (b->blob != NULL && protocol_give_blob(b, &b->items[b->n], i)) continue;
         char *bytes = scratch_take(&loop->batch.scratch, argv[i].len + 1);
 
         if (bytes == NULL) return false;
         copy[i].data = argv[i].len > 0 ? memcpy(bytes, argv[i].data, argv[i].len) : bytes;
     }
-    b->items[b->n++] = (struct execute_item){argc, copy, NULL};
+    b->n++;
     return true;
 }
 
@@ -105,6 +137,7 @@ static int64_t protocol_call_parse(struct protocol_batch *b, struct loom_slice i
     int64_t n;
 
     b->n_submits = 0;
+    b->public.missing_bytes = 0;
     b->public.is_authenticated = b->conn->session.authenticated;
     SLOW_CALL(n = port->ops->parse(port->instance->self, t->state, input, &b->public));
     if (n > (int64_t)input.len) b->fault = "consumed more than its input";
@@ -176,22 +209,67 @@ static void protocol_keep_only(struct reply *kept, struct loom_slice rest)
     *kept = smaller;
 }
 
+/* protocol_receive_large() moves input into the blob of a large request, and executes the request
+ * once it is complete. It returns false if the connection must close. */
+static bool protocol_receive_large(struct protocol_batch *b, struct loom_slice *input)
+{
+    struct conn *conn = b->conn;
+    struct resp_command whole;
+    enum resp_result result =
+        resp_parse(&conn->loop->batch, &conn->pending, &protocol_limits, input, &whole);
+
+    b->has_failed = result == RESP_NOMEM;
+    if (result != RESP_COMMAND) return result == RESP_MORE;
+    const struct loom_slice request = whole.argv[0];
+
+    /* The command may overwrite or free the bytes around its argument, so all others are copied. */
+    b->input = slice_of(NULL, 0);
+    b->blob = whole.blobs[0];
+    int64_t n = protocol_call_parse(b, request);
+
+    b->blob = NULL;
+    if (n >= 0 && (size_t)n < request.len)
+        protocol_keep(&protocol_conn_of(conn)->input,
+                      slice_of(request.data + n, request.len - (size_t)n));
+    protocol_run_batch(b);
+    resp_release(&conn->loop->batch);
+    return n >= 0 && !conn->session.close_after_reply && !conn->loop->reply.failed;
+}
+
+/* protocol_begin_large() moves the incomplete request *input into a blob, if parse() has announced
+ * that it is large. The connection then reads the rest directly into the blob, and waits for memory
+ * like a RESP client. It returns false if memory ran out. */
+static bool protocol_begin_large(struct protocol_batch *b, struct loom_slice *input)
+{
+    struct conn *conn = b->conn;
+    uint64_t missing = b->public.missing_bytes;
+    uint64_t most = LOAD_RELAXED(conn->loop->server->limits.query_buffer_max);
+
+    if (missing == 0 || missing > most || input->len + missing > most ||
+        input->len + missing < protocol_limits.big_bulk_bytes || !conn->session.authenticated)
+        return true;
+    b->has_failed = !resp_expect(&conn->pending, input->len + missing, input->len);
+    return !b->has_failed && protocol_receive_large(b, input);
+}
+
 /* protocol_parse_buffered() is protocol_parse_all() for the kept input, followed by the new input.
  * It keeps the rest. */
 static bool protocol_parse_buffered(struct protocol_batch *b, struct loom_slice input)
 {
     struct reply *kept = &protocol_conn_of(b->conn)->input;
 
-    if (reply_waiting(kept) == 0) {
-        if (!protocol_parse_all(b, &input)) return false;
-        if (input.len == 0) return true;
-        protocol_keep(kept, input);
-    } else {
-        protocol_keep(kept, input);
+    if (b->conn->pending != NULL && !protocol_receive_large(b, &input)) return false;
+    bool is_kept = reply_waiting(kept) != 0;
+
+    if (is_kept) {
+        if (input.len > 0) protocol_keep(kept, input);
         input = slice_of(kept->at + kept->start, reply_waiting(kept));
-        if (!kept->failed && !protocol_parse_all(b, &input)) return false;
-        protocol_keep_only(kept, input);
     }
+    if ((b->has_failed = kept->failed) || !protocol_parse_all(b, &input)) return false;
+    if (input.len >= BLOB_AT_HAND_BYTES && !protocol_begin_large(b, &input)) return false;
+    if (is_kept) protocol_keep_only(kept, input);
+    else if (input.len == 0) return true;
+    else protocol_keep(kept, input);
     if (!b->conn->session.authenticated && input.len > UNAUTHENTICATED_INPUT_MAX_BYTES)
         return false;
     b->has_failed =
@@ -234,6 +312,7 @@ bool protocol_serve(struct conn *conn, struct loom_slice input)
     if (t->is_ending) return true;
     b.public = (struct loom_requests){.struct_size = sizeof b.public, .submit = protocol_submit};
     b.conn = conn;
+    b.blob = NULL;
     b.fault = NULL;
     b.has_failed = false;
     b.n = 0;
@@ -244,7 +323,10 @@ bool protocol_serve(struct conn *conn, struct loom_slice input)
     }
     bool stays_open = protocol_parse_buffered(&b, input);
 
-    if (!stays_open) protocol_report_failure(&b);
+    if (!stays_open) {
+        protocol_report_failure(&b);
+        resp_forget(&conn->pending);
+    }
     if (t->input.at != NULL && (!stays_open || reply_waiting(&t->input) == 0))
         reply_free(&t->input);
     t->head.input_bytes = t->input.capacity;

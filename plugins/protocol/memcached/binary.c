@@ -294,7 +294,10 @@ int64_t mc_binary_parse(struct mc_request *r, struct loom_slice input)
         if (status == MC_STATUS_INVALID || status == MC_STATUS_NO_LOGIN) return MC_CLOSE;
         return sizeof header;
     }
-    if (input.len - sizeof header < body_len) return 0;
+    if (input.len - sizeof header < body_len) {
+        r->host->missing_bytes = sizeof header + body_len - input.len;
+        return 0;
+    }
     f.key.data = f.extras.data + f.extras.len;
     f.value.data = f.key.data + f.key.len;
     mc_binary_dispatch(r, &f);

@@ -126,7 +126,10 @@ int64_t mc_text_data(struct mc_request *r, const struct mc_line *line, uint64_t 
         r->connection->skip_bytes = data_bytes + 2;
         return mc_text_respond(r, bits, error);
     }
-    if (line->rest.len < data_bytes + 2) return MC_WAIT;
+    if (line->rest.len < data_bytes + 2) {
+        r->host->missing_bytes = data_bytes + 2 - line->rest.len;
+        return MC_WAIT;
+    }
     if (memcmp(line->rest.data + data_bytes, "\r\n", 2) == 0)
         *ret = loom_slice_of(line->rest.data, data_bytes);
     else mc_text_respond(r, bits, "CLIENT_ERROR bad data chunk");

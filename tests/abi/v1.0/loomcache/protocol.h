@@ -48,6 +48,11 @@ struct loom_requests {
      * Cost: arguments that lie in the input of parse() are not copied. All others are. */
     void (*submit)(struct loom_requests *, uint32_t argc, const struct loom_slice *argv,
                    struct loom_slice note);
+
+    /* This is 0 when parse() is called. Before it returns 0, parse() may store the number of bytes
+     * that the request still lacks. The host may then wait for all of them, and receive a large
+     * request into a buffer that can become the stored value. */
+    uint64_t missing_bytes;
     /* --- 1.0 --- */
 };
 

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/blob.h"
 #include "plugins/command/memcached/item.h"
 #include "tests/unit/core/command/fixture.h"
 
@@ -167,4 +168,35 @@ Test(memcached, an_item_grows_only_within_the_memory_limit)
     cr_assert(n >= 2 && strncmp(f.text, "-OOM", 4) == 0, "%d: %s", n, f.text);
     snprintf(line, sizeof line, "*5\r\n:%d00000\r\n", 2 * n);
     cr_assert_eq(strncmp(fixture_say(&f, "MC.GET k NOVALUE"), line, strlen(line)), 0, "%s", f.text);
+}
+
+/* is_adopted() stores an item from a blob with a gap, and returns true if the store has kept that blob. */
+static bool is_adopted(const char *command, uint16_t gap_bytes, bool is_shared)
+{
+    struct blob *blob = blob_new(gap_bytes + 40000u), *blobs[5] = {NULL, NULL, blob};
+
+    blob->gap_bytes = gap_bytes;
+    blob->bytes = 40000;
+    if (is_shared) blob_hold(blob);
+    char *data = blob_data(blob);
+    const struct loom_slice argv[] = {slice_of_text(command), {"k", 1}, {data, 40000}, {"70000", 5}, {"0", 1}};
+
+    for (size_t i = 0; i < 40000; i++) data[i] = (char)('a' + (i + gap_bytes) % 26);
+    cr_assert_neq(*fixture_run(&f, 5, argv, blobs), '-');
+    const char *reply = fixture_say(&f, "MC.GET k") + strlen(ARRAY("2") "$40000\r\n");
+
+    cr_assert_eq(memcmp(reply, data, 40000), 0);
+    cr_assert_str_eq(reply + 40000, "\r\n" INT("70000"));
+    cr_assert_str_eq(fixture_say(&f, "MC.GET other"), NIL); /* The reply no longer refers to the value. */
+    if (is_shared) blob_drop(blob);
+    bool is_kept = blob->refs == 2;
+
+    blob_drop(blob);
+    return is_kept;
+}
+
+Test(memcached, the_blob_of_an_argument_becomes_the_item_if_the_header_fits_before_it)
+{
+    cr_assert(is_adopted("MC.SET", 12, false) && is_adopted("MC.STORE", 300, false));
+    cr_assert_not(is_adopted("MC.SET", 11, false) || is_adopted("MC.SET", 300, true));
 }
