@@ -2,6 +2,7 @@
  * released binary, and the sanitizer's allocator in sanitizer builds. */
 #include "core/base/mem.h"
 
+#include <dlfcn.h>
 #include <malloc.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -28,7 +29,6 @@ extern int mallctl(const char *name, void *old, size_t *old_bytes, void *new, si
 extern int mallctlnametomib(const char *name, size_t *mib, size_t *n) __attribute__((weak));
 extern int mallctlbymib(const size_t *mib, size_t n, void *old, size_t *old_bytes, void *new,
                         size_t new_bytes) __attribute__((weak));
-extern size_t __sanitizer_get_heap_size(void) __attribute__((weak));
 #define NO_THREAD_CACHE (1 << 8) /* This is MALLOCX_TCACHE_NONE. */
 #define FIRST_ARENA (1 << 20)    /* This is MALLOCX_ARENA(0). */
 #define ALL_ARENAS "4096"        /* This is MALLCTL_ARENAS_ALL. */
@@ -194,10 +194,13 @@ static bool uses_jemalloc;
 
 static __attribute__((constructor)) void examine_allocator(void)
 {
+    Dl_info used, linked;
     bool pads = false;
 
-    /* A preloaded AddressSanitizer replaces malloc() and free(), but not jemalloc's functions. */
-    uses_jemalloc = mallocx != NULL && __sanitizer_get_heap_size == NULL;
+    /* A preloaded allocator or sanitizer replaces malloc(), but not jemalloc's own functions. */
+    uses_jemalloc = dladdr(dlsym(RTLD_DEFAULT, "malloc"), &used) &&
+                    dladdr(dlsym(RTLD_DEFAULT, "mallocx"), &linked) &&
+                    used.dli_fbase == linked.dli_fbase;
     if (uses_jemalloc) mallctl("opt.cache_oblivious", &pads, &(size_t){sizeof pads}, NULL, 0);
     padding_bytes = pads ? (size_t)getpagesize() : 0;
 }

@@ -422,3 +422,10 @@ def test_values_of_changing_sizes_are_never_refused(scene, compacts):
                 fill(wire, f"{size}:{part}:", size, 6 * MIB)
                 wire.ask("TOUCH", *[f"{size}:{part}:{i}" for i in range(0, 6 * MIB // size, 5)])
         assert wire.info()["used_memory"] > 62 * MIB and has_kept_its_limit(node)
+
+
+def test_large_values_work_with_a_preloaded_allocator(scene):
+    if where.sanitized():
+        pytest.skip("a sanitizer must be the first library")
+    with scene.node(env={"LD_PRELOAD": "libc.so.6"}).wire() as wire:
+        assert wire.ask("SET", "k", b"v" * 100_000) == "OK" and wire.ask("DEL", "k") == 1 and wire.ask("PING") == "PONG"
