@@ -3,6 +3,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
@@ -133,6 +134,11 @@ Test(mem_limit, free_pages_give_way_to_memory_that_is_still_unwritten)
     for (int i = 0; i < 64; i++) freed[i] = memset(mem_alloc(MEM_EFFECT, MIB / 8), 1, MIB / 8);
     for (int i = 0; i < 64; i++) mem_free(MEM_EFFECT, freed[i]);
     cr_assert(mem_measure_waste(&waste) && waste.dirty_bytes > 4 * MIB);
-    mem_limit_set(mem_limit_get().limit_bytes, 8 * MIB);
-    cr_assert(mem_measure_waste(&waste) && waste.dirty_bytes < MIB);
+    /* jemalloc skips a purge while its own thread is purging. That thread would need ten seconds for all pages. */
+    for (int i = 0; i < 100 && waste.dirty_bytes >= MIB; i++) {
+        if (i > 0) usleep(1000);
+        mem_limit_set(mem_limit_get().limit_bytes, 8 * MIB);
+        cr_assert(mem_measure_waste(&waste));
+    }
+    cr_assert_lt(waste.dirty_bytes, MIB);
 }
