@@ -13,8 +13,8 @@
 #include "core/protocol/inline.h"
 
 #define BATCH_ERROR_BYTES sizeof(((struct resp_batch *)NULL)->error)
-/* At most this much is allocated for an announced length, before any data has arrived. */
-#define BLOB_FIRST_BYTES ((UINT64_C(1) << 20) - sizeof(struct blob))
+/* A blob grows to at least this size. Clients that have hardly begun must not fill the memory. */
+#define BLOB_FIRST_BYTES ((UINT64_C(112) << 10) - sizeof(struct blob))
 /* A smaller remainder is not worth a separate read into the blob. */
 #define DIRECT_READ_MIN_BYTES (16u << 10)
 

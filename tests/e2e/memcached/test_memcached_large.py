@@ -75,3 +75,11 @@ def test_an_announced_item_gets_memory_only_as_it_arrives(scene):
         connection.send(DATA[:100_000])
         until(lambda: held_bytes() > 100_000, "the data to arrive")
         assert held_bytes() < 2 * MIB
+
+
+def test_items_that_have_hardly_begun_leave_the_memory_to_one_that_goes_on(scene):
+    node, begun = scene.node(**section(), **LARGE_ITEMS), b"set k 0 0 3000000\r\n" + DATA[:5000]
+    with connect(node) as connection, node.wire() as wire:
+        connection.send(begun)
+        until(lambda: b"tot-net-in=%d " % len(begun) in wire.ask("CLIENT", "LIST"), "the beginning to be read")
+        assert max(map(int, re.findall(rb"tot-mem=(\d+)", wire.ask("CLIENT", "LIST")))) < 32 * len(begun)
