@@ -108,7 +108,7 @@ int protocol_host_open(const struct subject *s, struct error *error)
 void protocol_host_connect(struct translation *into, bool is_authenticated)
 {
     into->submissions.used = into->notes.used = into->commands.used = into->output.used = 0;
-    into->waiting_bytes = 0;
+    into->announced_bytes = into->waiting_bytes = 0;
     into->is_closed = false;
     checked.translation = into;
     checked.is_authenticated = is_authenticated;
@@ -183,6 +183,11 @@ static bool parse_once(struct translation *to)
     if (result == 0 && checked.n_submits > 0)
         protocol_host_fault(
             "parse() called submit() and returned 0, so the request would run again");
+    if (result > 0 && input.len < to->announced_bytes)
+        protocol_host_fault("parse() set missing_bytes too high: the host would wait for %llu "
+                            "bytes, but the request was complete after %zu",
+                            (unsigned long long)to->announced_bytes, input.len);
+    to->announced_bytes = result == 0 ? input.len + requests.missing_bytes : 0;
     to->is_closed = result < 0 || checked.error->code != 0;
     if (!to->is_closed) to->waiting_bytes -= (size_t)result;
     return !to->is_closed && result > 0;

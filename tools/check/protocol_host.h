@@ -27,7 +27,8 @@ struct translation {
     struct text notes;
     struct text commands; /* The arguments of all commands, with their lengths. */
     struct text output;
-    size_t waiting_bytes; /* The input that parse() has not consumed. */
+    size_t waiting_bytes;     /* The input that parse() has not consumed. */
+    uint64_t announced_bytes; /* The size of the waiting request according to missing_bytes. */
     bool is_closed;
 };
 

@@ -117,7 +117,8 @@ def test_memcached_passes(scene, steps):
 
 def test_samples_of_a_protocol(scene):
     samples = scene.file("samples", "# A frame.\n\n" r"\x9c\xe1\x05\xb7\x03\x00\x00\x00\r\n\\" "\n")
-    found, _ = expect("faulty_protocol", {"only_frames": None, "endless_frame": "still waits"}, "--samples", samples)
+    verdicts = {"only_frames": None, "endless_frame": "still waits", "announces_all": "missing_bytes too high"}
+    found, *_ = expect("faulty_protocol", verdicts, "--samples", samples)
     assert "it submitted get\n" in found
     for text, message in ("a\n\\q\n", "samples:2: invalid sample"), ("", "contains no sample"):
         expect("faulty_protocol", {"none": message}, "--samples", scene.file("samples", text))
