@@ -15,6 +15,8 @@
 
 /* Maximum victims per lock acquisition. After that, another partition may be the largest. */
 #define REBALANCE_VICTIMS 128
+/* Maximum victims per store_rebalance() call, which takes a few milliseconds. */
+#define REBALANCE_CALL_VICTIMS 8192
 /* A partition evicts at most 1/16 of its entries in one batch. A small one would otherwise lose its
  * newest entries while the others keep their oldest. */
 #define REBALANCE_PARTS 16
@@ -24,9 +26,6 @@
 #define FIRST_TABLES_BYTES 16384 /* The tables of a nearly empty partition are smaller. */
 
 #define LOWERED_PARTS 10 /* Waste lowers a limit by at most a tenth. */
-
-/* Maximum victims per store_rebalance() call, which takes a few milliseconds. */
-#define REBALANCE_CALL_VICTIMS 8192
 
 /* This is the quota that the open savepoints of this thread have returned to each pool. It is
  * negative if they have taken more. */
@@ -61,9 +60,7 @@ static int64_t *balance_of(const struct pool *pool, int64_t *free)
  * reduces contention on the pool's cache line. */
 static int64_t chunk_of(int64_t max, uint32_t n_partitions)
 {
-    int64_t chunk = max / ((int64_t)n_partitions * 256);
-
-    return chunk < 1 ? 1 : chunk > 65536 ? 65536 : chunk;
+    return MIN(MAX(max / ((int64_t)n_partitions * 256), 1), 65536);
 }
 
 /* borrow() moves an amount, which may be negative, from *free to the quota. */
@@ -91,9 +88,8 @@ static int64_t grow(const struct pool *pool, struct quota *q, int64_t *free, int
     int64_t chunk = chunk_of(max, pool->store->n_partitions);
 
     for (int64_t have = LOAD_RELAXED(*free); have >= lacking;) {
-        int64_t take = lacking > chunk ? lacking : chunk;
+        int64_t take = MIN(MAX(lacking, chunk), have);
 
-        if (take > have) take = have;
         if (__atomic_compare_exchange_n(free, &have, have - take, false, __ATOMIC_RELAXED,
                                         __ATOMIC_RELAXED)) {
             STORE_RELAXED(q->granted, q->granted + take);
@@ -314,8 +310,7 @@ static inline void use_quota(struct pool_part *part, int64_t bytes, int64_t item
 /* use_common() charges the shared pool for the common memory that the own pools do not pay for. */
 static void use_common(struct partition *p, int64_t bytes)
 {
-    int64_t was = p->common_bytes, is = p->common_bytes += bytes;
-    int64_t grown = (is > 0 ? is : 0) - (was > 0 ? was : 0);
+    int64_t was = p->common_bytes, is = p->common_bytes += bytes, grown = MAX(is, 0) - MAX(was, 0);
 
     METRIC_ADD(p->shared.fixed_bytes, grown);
     use_quota(&p->shared, grown, 0);
@@ -384,14 +379,6 @@ int pool_refuse_write(const struct pool *pool)
     return LOOM_E_NOSPACE;
 }
 
-/* quota_held() returns the amount that a partition holds. Without a limit, nothing is granted. */
-static int64_t quota_held(const struct quota *q)
-{
-    int64_t granted = LOAD_RELAXED(q->granted), used = LOAD_RELAXED(q->used);
-
-    return granted > used ? granted : used;
-}
-
 /* can_free() returns false if a part has neither unused quota nor victims. A pool that stays over
  * its limit must not make the writes to other pools lock every partition. */
 static bool can_free(const struct pool_part *part, const struct quota *q)
@@ -400,35 +387,56 @@ static bool can_free(const struct pool_part *part, const struct quota *q)
            (LOAD_RELAXED(part->evicts) != EVICTS_NOTHING && LOAD_RELAXED(part->items.used) > 0);
 }
 
-/* pick_part() returns the part in partitions [first, first + n) that should evict next to bring the
- * pool under its limit. It skips the partitions in `empty` and returns NULL if no part has anything
- * to evict. *ret_n_victims is the maximum number of evictions before the caller must pick again.
+struct pool_search {
+    struct partition_set empty; /* The partitions that have given no victim. */
+    bool has_declined;          /* The policy of one of them has only keys in use. */
+    bool insists;               /* All partitions have been tried, so none may decline again. */
+};
+
+/* pick_part() returns the part in partitions [first, first + n) that should evict next, or NULL.
+ * *ret_n_victims is the maximum number of evictions before the caller must pick again.
  *
- * After a large write, the partition with the most bytes is the one that holds the large value.
- * Evicting from it would remove all its small entries, new and old. Keys are spread evenly, so the
- * partition with the most entries has the oldest entries, and that partition is chosen instead. */
+ * After a large write, the partition with the most bytes holds the large value, and would lose all
+ * its small entries, new and old. The one with the most entries has the oldest, so it is chosen. If
+ * its policy declines, the small entries are in use, and earlier large values should go instead. */
 static struct pool_part *pick_part(const struct pool *pool, uint32_t first, uint32_t n,
-                                   bool by_bytes, const struct partition_set *empty,
-                                   uint64_t now_ms, uint32_t *ret_n_victims)
+                                   bool by_bytes, struct pool_search *search, uint64_t now_ms,
+                                   uint32_t *ret_n_victims)
 {
-    bool evenly = protected_keys_active(pool, now_ms);
+    bool evenly = !search->has_declined && protected_keys_active(pool, now_ms);
     struct pool_part *best = NULL;
     int64_t most = 0;
 
     for (uint32_t i = first; i < first + n; i++) {
         struct pool_part *part = pool_part_at(pool, i);
         const struct quota *q = by_bytes ? &part->bytes : &part->items;
-        int64_t has = evenly ? LOAD_RELAXED(part->items.used) : quota_held(q);
+        int64_t granted = LOAD_RELAXED(q->granted), used = LOAD_RELAXED(q->used);
+        int64_t has = evenly ? LOAD_RELAXED(part->items.used) : MAX(granted, used);
 
-        if (has <= most || partition_set_has(empty, i) || !can_free(part, q)) continue;
+        if (has <= most || partition_set_has(&search->empty, i) || !can_free(part, q)) continue;
         best = part;
         most = has;
     }
-    if (best == NULL) return NULL;
+    if (best == NULL) {
+        if (!search->has_declined) return NULL;
+        *search = (struct pool_search){.insists = true};
+        return pick_part(pool, first, n, by_bytes, search, now_ms, ret_n_victims);
+    }
     int64_t batch = LOAD_RELAXED(best->items.used) / REBALANCE_PARTS + 1;
 
-    *ret_n_victims = batch < REBALANCE_VICTIMS ? (uint32_t)batch : REBALANCE_VICTIMS;
+    *ret_n_victims = (uint32_t)MIN(batch, REBALANCE_VICTIMS);
     return best;
+}
+
+static bool evict_for_pool(struct pool_part *part, struct pool_search *search, uint64_t now_ms)
+{
+    struct loom_evict_request request = {.struct_size = sizeof request, .items = 1};
+
+    request.may_decline = !search->insists && protected_keys_active(part->pool, now_ms);
+    if (evict_one(part, &request)) return true;
+    search->has_declined |= request.reject;
+    partition_set_add(&search->empty, part->partition->index);
+    return false;
 }
 
 static inline bool is_short_of_bytes(const struct pool *pool, int64_t wanted_bytes)
@@ -459,17 +467,17 @@ uint32_t quota_range(const struct pool *pool, uint32_t *ret_first)
 static void quota_collect(struct pool *pool, int64_t wanted_bytes, uint64_t victims_max,
                           uint64_t now_ms)
 {
-    struct partition_set empty = {{0}};
+    struct pool_search search = {0};
     uint32_t first, n_partitions = quota_range(pool, &first);
     bool has_skipped = false, waits = false;
 
     for (uint64_t n_evicted = 0; n_evicted < victims_max && is_over_limit(pool, wanted_bytes);) {
         uint32_t n;
         struct pool_part *part = pick_part(
-            pool, first, n_partitions, is_short_of_bytes(pool, wanted_bytes), &empty, now_ms, &n);
+            pool, first, n_partitions, is_short_of_bytes(pool, wanted_bytes), &search, now_ms, &n);
 
         if (part == NULL && has_skipped && !waits && pool_evicts(pool)) {
-            empty = (struct partition_set){{0}};
+            search.empty = (struct partition_set){{0}};
             waits = true;
             continue;
         }
@@ -477,18 +485,13 @@ static void quota_collect(struct pool *pool, int64_t wanted_bytes, uint64_t vict
         if (waits) {
             partition_lock(part->partition, now_ms);
         } else if (!partition_lock_or_skip(part->partition, now_ms)) {
-            partition_set_add(&empty, part->partition->index);
+            partition_set_add(&search.empty, part->partition->index);
             has_skipped = true;
             continue;
         }
         quota_release_all(part);
         for (; n > 0 && is_over_limit(pool, wanted_bytes); n--, n_evicted++) {
-            struct loom_evict_request request = {.struct_size = sizeof request, .items = 1};
-
-            if (!evict_one(part, &request)) {
-                partition_set_add(&empty, part->partition->index);
-                break;
-            }
+            if (!evict_for_pool(part, &search, now_ms)) break;
             quota_release_all(part);
         }
         partition_unlock(part->partition);
@@ -556,29 +559,27 @@ static bool evict_cold(struct pool_part *part)
 bool pool_evict_from(struct pool *pool, uint32_t first, uint32_t n, int64_t bytes, int64_t items,
                      uint64_t n_most, uint64_t now_ms)
 {
-    struct partition_set empty = {{0}};
+    struct pool_search search = {0};
 
     while ((bytes > 0 || items > 0) && n_most > 0) {
         uint32_t n_victims;
-        struct pool_part *part = pick_part(pool, first, n, bytes > 0, &empty, now_ms, &n_victims);
+        struct pool_part *part = pick_part(pool, first, n, bytes > 0, &search, now_ms, &n_victims);
 
         if (part == NULL) return false;
         if (pool->store->logged && store_writer.replays) partition_apply(part->partition, now_ms);
         else partition_lock(part->partition, now_ms);
         for (; n_victims > 0 && n_most > 0 && (bytes > 0 || items > 0); n_victims--, n_most--) {
-            struct loom_evict_request request = {.struct_size = sizeof request, .items = 1};
             /* A cold entry counts as much as a hot one, here and on a member that is full. */
             bool prefers_cold = items > 0;
 
             bytes -= part->bytes.used;
             items -= part->items.used;
-            bool has_victim = (prefers_cold && evict_cold(part)) || evict_one(part, &request);
+            bool has_victim =
+                (prefers_cold && evict_cold(part)) || evict_for_pool(part, &search, now_ms);
 
             bytes += part->bytes.used;
             items += part->items.used;
-            if (has_victim) continue;
-            partition_set_add(&empty, part->partition->index);
-            break;
+            if (!has_victim) break;
         }
         quota_release_all(part);
         partition_unlock(part->partition);
@@ -696,10 +697,7 @@ void pools_reset(struct store *store)
         rest -= store->pools[i].max_bytes;
     }
     /* If nothing is left, the limit is one byte, because 0 would mean unlimited. */
-    pool_reset(&store->pools[POOL_SHARED],
-               store->max_memory == 0 ? 0
-               : rest > 0             ? rest
-                                      : 1,
+    pool_reset(&store->pools[POOL_SHARED], store->max_memory == 0 ? 0 : MAX(rest, 1),
                store->max_items);
 }
 

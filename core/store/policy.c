@@ -313,7 +313,7 @@ static loom_entry *request_victim(struct policy *policy, struct loom_evict_reque
     loom_entry *e;
 
     SLOW_POLICY_CALL(e = policy->ops.evict(policy->self, request));
-    request->reject = request->reject && request->may_reject && e == NULL;
+    request->reject &= (request->may_reject || request->may_decline) && e == NULL;
     if (e == NULL || (is_resident(policy->partition, e, ret_hash) && is_candidate(policy, e)))
         return e;
     count_fault(policy);

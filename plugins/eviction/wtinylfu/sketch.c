@@ -6,7 +6,6 @@
  * entry. */
 #define LINE_WORDS 8u
 #define BLOCK_LINES 64u
-#define COUNT_MAX 15u
 #define USES_PER_ENTRY 10u
 #define HALVED_PER_USE 32u /* Number of lines halved per use. */
 
@@ -79,7 +78,7 @@ void sketch_count(struct sketch *s, uint64_t hash, uint32_t n_uses)
     if (line == NULL) return;
     for (uint32_t row = 0; row < ROWS; row++) {
         uint64_t *word = &line[word_of(hash, row)];
-        uint64_t headroom = ~*word >> shift_of(hash, row) & COUNT_MAX;
+        uint64_t headroom = ~*word >> shift_of(hash, row) & SKETCH_COUNT_MAX;
         uint64_t added = n_uses < headroom ? n_uses : headroom;
 
         *word += added << shift_of(hash, row);
@@ -95,11 +94,11 @@ void sketch_count(struct sketch *s, uint64_t hash, uint32_t n_uses)
 uint32_t sketch_estimate(const struct sketch *s, uint64_t hash)
 {
     const uint64_t *line = line_of(s, hash);
-    uint32_t least = COUNT_MAX;
+    uint32_t least = SKETCH_COUNT_MAX;
 
     if (line == NULL) return 0;
     for (uint32_t row = 0; row < ROWS; row++) {
-        uint32_t count = line[word_of(hash, row)] >> shift_of(hash, row) & COUNT_MAX;
+        uint32_t count = line[word_of(hash, row)] >> shift_of(hash, row) & SKETCH_COUNT_MAX;
 
         if (count < least) least = count;
     }

@@ -13,6 +13,8 @@
 
 /* Initialize a sketch with zeros and set host. A key has no count until its block has been
  * allocated. */
+#define SKETCH_COUNT_MAX 15u
+
 struct sketch {
     const struct loom_host *host;
     uint64_t **blocks;

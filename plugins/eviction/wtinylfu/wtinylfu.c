@@ -14,6 +14,8 @@
  * - A value that was just written should stay long enough to be read. So the window has a minimum
  *   size, and only a key that was written after a miss is judged by its frequency. Any other key
  *   has not been requested yet. It is always admitted, and is evicted in FIFO order. */
+#include <sys/param.h>
+
 #include "../common/queues.h"
 #include "sketch.h"
 #include "window.h"
@@ -30,6 +32,9 @@
 #define SIZE_RATIO_MAX 8u
 /* The window keeps this many entries if window_min allows it, even beside a huge new entry. */
 #define WINDOW_ENTRIES_MIN 4u
+/* A key of more than this many times the mean size moves the window's boundary further. A window
+ * among tiny entries could otherwise never grow to hold large ones. */
+#define STEP_SIZE_RATIO 3
 /* The window may exceed its size by a sixteenth, plus 16 entries or a quarter of the cache. */
 #define SLACK_PART 16
 #define SLACK_ENTRIES 16.0
@@ -116,8 +121,8 @@ static void move(struct wtinylfu *w, uint32_t to, loom_entry *e)
 }
 
 /* window_overflow() returns the oldest entry of the window if the newer entries fill `share` of the
- * partition, and otherwise NULL. */
-static loom_entry *window_overflow(const struct wtinylfu *w, double share)
+ * partition, and otherwise NULL. It keeps up to n_min entries. */
+static loom_entry *window_overflow(const struct wtinylfu *w, double share, uint32_t n_min)
 {
     uint32_t n = w->queues.lists[WINDOW].n;
     int64_t total = total_size(w);
@@ -125,7 +130,7 @@ static loom_entry *window_overflow(const struct wtinylfu *w, double share)
                      (int64_t)(share * (double)total);
 
     if (excess <= 0 || n == 0 ||
-        (n <= WINDOW_ENTRIES_MIN && n <= w->window.min * (double)*w->queues.env->n_items))
+        (n <= n_min && n <= w->window.min * (double)*w->queues.env->n_items))
         return NULL;
     loom_entry *e = queues_oldest(&w->queues, WINDOW);
 
@@ -182,8 +187,8 @@ static struct rating rate(struct wtinylfu *w, loom_entry *e)
 /* is_better() returns true if a has more requests per byte than b. */
 static bool is_better(const struct rating *a, const struct rating *b)
 {
-    uint64_t a_size = a->size < SIZE_RATIO_MAX * b->size ? a->size : SIZE_RATIO_MAX * b->size;
-    uint64_t b_size = b->size < SIZE_RATIO_MAX * a->size ? b->size : SIZE_RATIO_MAX * a->size;
+    uint64_t a_size = MIN(a->size, SIZE_RATIO_MAX * b->size);
+    uint64_t b_size = MIN(b->size, SIZE_RATIO_MAX * a->size);
 
     return a->frequency * b_size > b->frequency * a_size;
 }
@@ -200,20 +205,25 @@ static bool deserves_protection(const struct wtinylfu *w, const loom_entry *e)
 }
 
 /* oldest_unused() returns the oldest entry outside the window that has had no hit lately, or NULL
- * if all entries are in the window. Each step of the scan corresponds to an earlier hit, so the
- * amortized cost is O(1). */
-static loom_entry *oldest_unused(struct wtinylfu *w, uint32_t scan_max)
+ * if all entries are in the window. If it may decline, it also leaves the protected queue alone
+ * while that is within its part of the partition's fair share. Each step of the scan corresponds to
+ * an earlier hit, so the amortized cost is O(1). */
+static loom_entry *oldest_unused(struct wtinylfu *w, uint32_t scan_max, bool may_decline)
 {
     struct queues *q = &w->queues;
-    int64_t protected_max = (int64_t)((WINDOW_SHARE_MAX - w->window.share) * (double)total_size(w));
+    double size = may_decline ? (double)q->env->capacity_bytes : (double)total_size(w);
+    int64_t protected_max = (int64_t)((WINDOW_SHARE_MAX - w->window.share) * size);
+    uint32_t n_min =
+        may_decline ? 0 : WINDOW_ENTRIES_MIN; /* A few large values fill a partition. */
 
     for (uint32_t n = 0; n < scan_max; n++) {
         loom_entry *e;
 
         /* Large values can make the window overflow faster than its small entries leave it. */
-        if (q->lists[PROBATION].n == 0 && (e = window_overflow(w, w->window.share)) != NULL)
+        if (q->lists[PROBATION].n == 0 && (e = window_overflow(w, w->window.share, n_min)) != NULL)
             move(w, PROBATION, e);
-        bool demotes = main_queue_size(w, PROTECTED) > protected_max || q->lists[PROBATION].n == 0;
+        bool demotes = main_queue_size(w, PROTECTED) > protected_max ||
+                       (q->lists[PROBATION].n == 0 && !may_decline);
 
         e = queues_oldest(q, demotes ? PROTECTED : PROBATION);
         if (e == NULL) return NULL;
@@ -264,6 +274,9 @@ static bool admit(struct wtinylfu *w, loom_entry *e, const struct rating *victim
         /* An unread victim has no rating. Its write counts as one request. */
         struct rating unread = {.size = (uint64_t)size_of(w, victim->e), .frequency = 1};
 
+        /* A full counter may stand for any number of requests, so its size is no argument. */
+        if (candidate.frequency == SKETCH_COUNT_MAX)
+            candidate.size = MIN(candidate.size, unread.size);
         if (!is_better(&candidate, victim->size != 0 ? victim : &unread) &&
             (candidate.frequency < WARM || ++w->n_ties % JITTER != 0)) {
             window_remember(&w->window, WINDOW_REJECTED, candidate.hash);
@@ -303,20 +316,24 @@ static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct wtinylfu *w = self;
     bool is_swap = request->bytes == 0 && request->items == 0;
+    bool may_decline = request->may_decline && !counts_items(w);
     loom_entry *e;
 
     if (w->may_grow && !is_swap) sketch_fit(&w->sketch, *w->queues.env->n_items);
     w->may_grow = false;
     w->window.horizon = w->sketch.n_lines;
-    struct rating victim = {.e = oldest_unused(w, is_swap ? SWAP_SCAN_MAX : SCAN_MAX)};
+    struct rating victim = {.e = oldest_unused(w, is_swap ? SWAP_SCAN_MAX : SCAN_MAX, may_decline)};
 
+    if ((request->reject = victim.e == NULL && may_decline)) return NULL;
     if (victim.e == NULL) return claim(w, queues_oldest(&w->queues, WINDOW));
     if (w->sketch.n_blocks > 0 && !is_unread(victim.e)) {
         victim = rate(w, victim.e);
         if (queues_of(victim.e) == PROBATION) compare_rivals(w, &victim);
     }
-    for (int n = 0; n < MOVES_MAX && (e = window_overflow(w, w->window.share)) != NULL; n++)
+    for (int n = 0; n < MOVES_MAX; n++) {
+        if ((e = window_overflow(w, w->window.share, WINDOW_ENTRIES_MIN)) == NULL) break;
         if (!admit(w, e, &victim)) return claim(w, e);
+    }
     if (victim.size != 0) window_remember(&w->window, WINDOW_DISPLACED, victim.hash);
     return claim(w, victim.e);
 }
@@ -350,7 +367,10 @@ static void missed_late(void *self, loom_entry *e, uint64_t hash)
     if (history_of(e) != UNREAD) return;
     e->touch ^= UNREAD ^ MISSED;
     w->may_grow = true;
-    window_note_miss(&w->window, &w->sketch, hash, *w->queues.env->n_items);
+    uint64_t n_entries = *w->queues.env->n_items;
+    uint64_t n_fitting = (uint64_t)(STEP_SIZE_RATIO * total_size(w) / size_of(w, e)) + 1;
+
+    window_note_miss(&w->window, &w->sketch, hash, MIN(n_fitting, n_entries));
 }
 
 static void inserted(void *self, loom_entry *e, uint64_t hash)
@@ -374,7 +394,8 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
 
         share += share / SLACK_PART + (slack < SLACK_MAX ? slack : SLACK_MAX);
     }
-    for (int n = 0; n < MOVES_MAX && (e = window_overflow(w, share)) != NULL; n++)
+    for (int n = 0; n < MOVES_MAX && (e = window_overflow(w, share, WINDOW_ENTRIES_MIN)) != NULL;
+         n++)
         move(w, PROBATION, e);
 }
 

@@ -321,3 +321,17 @@ def test_keys_that_are_read_outlive_a_flood_of_writes(start, mode):
         assert [set(ask_all("GET", "read", 200)) for _ in range(3)] == [{value}] * 3
         assert set(ask_all("SET", "new", n_flood, value)) == {"OK"}
         assert set(ask_all("GET", "old", 200)) == {None} and set(ask_all("GET", "read", 200)) == {value}
+
+
+@in_every_mode(storage__max_memory="16MiB")
+def test_keys_that_are_read_outlive_a_flood_of_large_values(start, mode):
+    """Each value takes a quarter of a partition, so the other partitions make space for it."""
+    keys, page = [f"read{i}" for i in range(1000)], b"p" * 250_000
+    n_pages = 200 * (3 if mode.name in ("sharded", "cache_mode") else 1)
+    with start().wire() as wire:
+        assert wire.ask("MSET", *(word for key in keys for word in (key, b"v" * 500))) == "OK"
+        assert None not in wire.ask("MGET", *keys)
+        for i in range(n_pages):
+            assert wire.ask("SET", f"page{i}", page) == "OK" and wire.ask("EXISTS", f"page{i}") == 1
+        assert wire.ask("EXISTS", *(f"page{i}" for i in range(n_pages))) < n_pages / 2
+        assert wire.ask("EXISTS", *keys) == len(keys)

@@ -818,7 +818,8 @@ static inline int loom_value_set(struct loom_call *call, uint32_t key, const str
 /* loom_value_set_parts() is like loom_value_set() for the concatenation of n_parts parts, which may
  * lie inside the key's current value.
  * Cost: one allocation, and a large value is copied only once. If the parts are a short header and
- * a large argument from a protocol plugin, the receive buffer usually becomes the value instead. */
+ * a large argument from a protocol plugin, a node without a WAL usually stores the receive
+ * buffer instead. */
 static inline int loom_value_set_parts(struct loom_call *call, uint32_t key,
                                        const struct loom_type *type, const struct loom_slice *parts,
                                        uint32_t n_parts, uint64_t expires_ms)

@@ -132,6 +132,12 @@ struct loom_evict_request {
      * new entry, keeps it until the end of its command or transaction, and removes it with the
      * reason LOOM_REMOVAL_DELETED. */
     bool reject;
+
+    /* If true, the space is for a large value, and any partition can provide it. A policy that has
+     * only keys in use may then set `reject` and return NULL, which rejects no key. If all
+     * partitions decline, the host asks again without this flag. */
+    bool may_decline;
+
     /* The bytes and the entries that must still be freed in this partition. */
     uint64_t bytes, items;
     uint64_t new_hash; /* The hash of the new key, or 0 if the space is not for a new key. */

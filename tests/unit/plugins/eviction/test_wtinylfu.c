@@ -194,6 +194,17 @@ Test(eviction_wtinylfu, large_values_in_use_displace_small_ones_that_are_not)
     close_policy(kit);
 }
 
+/* No frequency could make up for the difference in size, so the window must grow. */
+Test(eviction_wtinylfu, large_values_soon_displace_small_ones_that_were_popular)
+{
+    struct policy_kit *kit = open_with_byte_limit();
+
+    for (int i = 0; i < 3; i++) ask_for_sized(kit, 0, 2 * CAPACITY, 200);
+    for (int i = 0; i < 4; i++) ask_for_sized(kit, FAR, 500, 4000);
+    cr_expect_lt(ask_for_sized(kit, FAR, 500, 4000), 50);
+    close_policy(kit);
+}
+
 Test(eviction_wtinylfu, a_new_key_of_any_size_stays_until_a_tenth_of_the_memory_is_newer)
 {
     struct policy_kit *kit = open_with_byte_limit();
