@@ -11,6 +11,7 @@ import pathlib
 import random
 import statistics
 import subprocess
+import zlib
 
 import capacity
 import load
@@ -68,12 +69,33 @@ def trace_paths(directory):
                   if path.name.endswith((".csv", ".csv.gz")) and path.name != "REFERENCE.csv")
 
 
+def name_of(path):
+    return path.name.removesuffix(".gz").removesuffix(".csv")
+
+
 def read(path, memory_mib):
-    with (gzip.open if path.suffix == ".gz" else open)(path, "rb") as file:
-        keys = [line.partition(b",")[0] for line in file.read().splitlines() if line]
-    if not keys:
-        raise SystemExit(f"bench: {path}: expected one request per line, with the key before the first comma")
-    return sized(path.name.split(".csv")[0], keys, memory_mib)
+    """Returns a Trace. It refuses a file on which every cache would miss equally often."""
+    try:
+        with (gzip.open if path.suffix == ".gz" else open)(path, "rb") as file:
+            keys = [line.partition(b",")[0] for line in file.read().splitlines() if line]
+    except (OSError, EOFError, zlib.error) as error:
+        raise SystemExit(f"bench: cannot read the trace {path}: {error}") from None
+    trace = sized(name_of(path), keys, memory_mib)
+    n_distinct = len(set(trace.keys))
+    if n_distinct * trace.median_bytes * MEAN_PER_MEDIAN < memory_mib << 20 or n_distinct > .95 * len(trace.keys):
+        raise SystemExit(f"bench: {path} has {len(trace.keys)} requests for {n_distinct} keys. Expected enough keys to "
+                         "fill the cache, some of which repeat. The key must be the first column of each line")
+    return trace
+
+
+def check_traces(directory):
+    """Exits if a trace is unusable, so that it does not end a long run later."""
+    paths = trace_paths(directory)
+    for name, n in collections.Counter(map(name_of, paths)).items():
+        if n > 1:
+            raise SystemExit(f"bench: {directory} has both {name}.csv and {name}.csv.gz. Remove one of them")
+    for path in paths:
+        read(path, LIMIT_MIB)
 
 
 def replay(bench, name, trace, memory_mb, cgroup=None):
@@ -95,6 +117,8 @@ def replay(bench, name, trace, memory_mb, cgroup=None):
 
 
 def names_of(bench):
+    if others := [name for name in bench.peers if name not in CONTAINER_LIMITS]:
+        load.progress(f"eviction: the peers are valkey-1t and memcached, so {', '.join(others)} will not be replayed")
     return [name for name in CONTAINER_LIMITS if name in ("loomcache", *bench.peers)]
 
 

@@ -1,4 +1,4 @@
-"""Formats results as Markdown and records them in docs/bench.md."""
+"""Formats results as Markdown and records them in the documentation."""
 import os
 import pathlib
 import platform
@@ -12,7 +12,9 @@ import servers
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 PAGE = pathlib.Path(ROOT, "docs", "bench.md")
-SECTION = re.compile(r"<!-- ([\w -]+) begins -->\n.*?(<!-- \1 ends -->)", re.S)
+PAGES = PAGE, pathlib.Path(ROOT, "docs", "reference", "eviction-policies.md")
+# The name of a section has no hyphen, which leaves the markers of scripts/policy-table alone.
+SECTION = re.compile(r"<!-- ([\w ]+) begins -->\n.*?(<!-- \1 ends -->)", re.S)
 
 
 def median(values):
@@ -102,14 +104,16 @@ def without_targets(text):
 
 
 def recorded_sections():
-    """Returns the names in the markers of docs/bench.md. Each is a measurement, and may be followed by its part."""
-    return [found[1] for found in SECTION.finditer(PAGE.read_text("utf-8")) if found[1] != "conditions"]
+    """Returns the names in the markers of the pages. Each is a measurement, and may be followed by its part."""
+    return [found[1] for page in PAGES for found in SECTION.finditer(page.read_text("utf-8"))
+            if found[1] != "conditions"]
 
 
 def record(results):
-    """Replaces the text between each pair of markers in docs/bench.md with results[its name], if that exists."""
+    """Replaces the text between each pair of markers in the pages with results[its name], if that exists."""
     def replace(found):
         if found[1] not in results:
             return found[0]
         return f"<!-- {found[1]} begins -->\n{wrapped(without_targets(results[found[1]]).rstrip())}\n\n{found[2]}"
-    PAGE.write_text(SECTION.sub(replace, PAGE.read_text("utf-8")), "utf-8")
+    for page in PAGES:
+        page.write_text(SECTION.sub(replace, page.read_text("utf-8")), "utf-8")

@@ -72,7 +72,7 @@ void memcached_kit_open(struct memcached_kit *kit)
         *(void **)&entry = dlsym(file, LOOM_PLUGIN_ENTRY);
         memcached_ops = entry()->descriptors[0].ops;
     }
-    *kit = (struct memcached_kit){.requests = {sizeof kit->requests, true, memcached_kit_submit},
+    *kit = (struct memcached_kit){.requests = {sizeof kit->requests, true, memcached_kit_submit, 0},
                                   .writer = {sizeof kit->writer, memcached_kit_write},
                                   .self = calloc(1, memcached_ops->instance_size),
                                   .state = calloc(1, memcached_ops->state_size)};

@@ -267,8 +267,8 @@ static void retry_later(struct group *group)
     cluster_wake(cluster_of(group));
 }
 
-/* may_skip_wait() returns true if only the coming entries can end a shortage, and the data have
- * hardly grown since it began. Data above their limit, as after it was lowered, need the evictions
+/* may_skip_wait() returns true if the coming entries may end a shortage, and the data have hardly
+ * grown since it began. Data above their limit, as after it was lowered, need the evictions
  * among those entries. A staged value, which is allocated in full with its first chunk, needs its
  * other chunks and its command. An entry that begins a new upload has growth, so it must wait. */
 static bool may_skip_wait(const struct group *group, uint64_t *start_bytes, uint64_t bytes,
