@@ -1,5 +1,6 @@
 """The measurement "full": the CPU time per operation of a cache that is full, so that a new key evicts another."""
 import itertools
+import time
 
 import load
 from capacity import items_held
@@ -28,9 +29,12 @@ def start_memcached_port(bench):
 
 
 def overfill(bench, server, n_items, shape):
-    load.run(bench, server, "set", sequential=True, count=n_items, pipeline=16, **shape)
-    if items_held(server) >= n_items:
-        raise SystemExit(f"bench: {server.name} has evicted none of {n_items} items. It ignores its memory limit.")
+    for count in n_items, n_items * 5 // 4:
+        load.run(bench, server, "set", sequential=True, count=count, pipeline=16, **shape)
+        if items_held(server) < count:
+            return
+        time.sleep(1.5)  # pogocache compares its size with its limit only once per second.
+    raise SystemExit(f"bench: {server.name} has evicted none of {count} items. It ignores its memory limit.")
 
 
 def cell(results):
