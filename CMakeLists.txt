@@ -1,6 +1,6 @@
 # This file builds LoomCache: the core as one executable, every feature as a shared object, and the
 # tools. New .c files and new directories in plugins/ are found automatically.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 
 # The defaults give the optimized server. Stack traces need only -g1, which compiles faster than -g.
 set(CMAKE_BUILD_TYPE Release CACHE STRING "the build type")
@@ -19,7 +19,14 @@ if(NOT CMAKE_SYSTEM_NAME STREQUAL Linux OR NOT LOOM_HAVE_GLIBC)
     message(FATAL_ERROR "LoomCache needs Linux with glibc. On other systems, use the Dockerfile")
 endif()
 
-set(CMAKE_C_STANDARD 11)
+set(least_GNU 16)
+set(least_Clang 22)
+if(NOT CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL "${least_${CMAKE_C_COMPILER_ID}}")
+    message(FATAL_ERROR "${CMAKE_C_COMPILER} has the version ${CMAKE_C_COMPILER_VERSION}: expected "
+                        "GCC 16 or Clang 22. Remove ${PROJECT_BINARY_DIR}, and run make or set CC")
+endif()
+
+set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS ON)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)

@@ -9,7 +9,9 @@ ARG DEBIAN=debian:trixie-slim
 FROM ${DEBIAN} AS build
 WORKDIR /src
 # The dependencies have their own layer, which is rebuilt only when these two scripts change.
-# They include libjs-chart.js, which the build embeds in the web console.
+# They include libjs-chart.js, which the build embeds in the web console. Debian has no
+# GCC 16, so they include Clang 22.
+ENV PATH=/src/build/tools/toolchain/bin:$PATH
 COPY scripts/setup scripts/apt.sh scripts/
 RUN scripts/setup package
 COPY . .

@@ -9,6 +9,7 @@ PGO ?= off
 ifeq ($(filter on off,$(PGO)),)
 $(error PGO=$(PGO): expected on or off)
 endif
+export PATH := $(CURDIR)/build/tools/toolchain/bin:$(PATH)
 RELEASE := $(if $(filter on,$(PGO)),build/pgo,build/release)
 SELECTION = $(if $(T),--name '$(T)') $(if $(STAGE),--stage $(STAGE)) $(ARGS)
 LATER_STAGES = $(strip $(foreach stage,slow long timing,$(findstring $(stage),$(STAGE))))

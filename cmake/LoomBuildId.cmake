@@ -1,6 +1,6 @@
 # The build runs this script in the source directory to write the build id to the header `output`.
 # The first line of the file `inputs` describes the compiler options. The other lines name sources.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 file(READ ${inputs} hashes)
 file(STRINGS ${inputs} sources)
 list(POP_FRONT sources)

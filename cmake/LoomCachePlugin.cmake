@@ -28,7 +28,7 @@ function(loomcache_add_plugin name)
         target_compile_definitions(${name} PRIVATE LOOM_VERSION="${LOOM_VERSION}")
         target_link_libraries(${name} PRIVATE loom_hardening)
         set_target_properties(${name} PROPERTIES
-            C_STANDARD 11 C_EXTENSIONS ON
+            C_STANDARD 23 C_EXTENSIONS ON
             LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/plugins)
         target_compile_options(${name} PRIVATE
             -Wall -Wextra -Wvla $<$<NOT:$<BOOL:${LOOM_UNITY}>>:-Wshadow>

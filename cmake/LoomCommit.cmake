@@ -1,6 +1,6 @@
 # Every build runs this script in the source directory, to define version_commit[] in the C file
 # `output`. The file is written only if it changes, and then only the programs are linked again.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 
 function(loom_git variable)
     execute_process(COMMAND git --no-optional-locks --git-dir=.git ${ARGN}

@@ -64,8 +64,10 @@ endif()
 
 # GCC keeps the profile of each object file beside it. With partial training, a function that the
 # workload has not called is still optimized for speed.
-if(LOOM_PGO AND NOT CMAKE_C_COMPILER_ID STREQUAL GNU)
-    message(FATAL_ERROR "profile-guided optimization needs GCC. Set CC=gcc, or build with PGO=off")
+if(LOOM_PGO AND CMAKE_C_COMPILER_ID STREQUAL Clang)
+    add_compile_options(-DLOOM_PGO -fprofile-${LOOM_PGO}=${PROJECT_BINARY_DIR}/profile
+                        -fprofile-update=atomic -Wno-backend-plugin -Wno-profile-instr-unprofiled)
+    add_link_options(-fprofile-${LOOM_PGO}=${PROJECT_BINARY_DIR}/profile)
 elseif(LOOM_PGO STREQUAL generate)
     add_compile_options(-DLOOM_PGO -fprofile-generate -fprofile-update=atomic)
     add_link_options(-fprofile-generate)

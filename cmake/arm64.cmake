@@ -1,7 +1,9 @@
-# This toolchain file cross-builds for arm64 with what `scripts/setup arm64` installs: Debian's
-# cross compiler, qemu-user, and the libraries in the sysroot build/tools/arm64.
+# This toolchain file cross-builds for arm64 with what `scripts/setup arm64` installs: Clang,
+# qemu-user, and the libraries in the sysroot build/tools/arm64.
 set(CMAKE_SYSTEM_NAME Linux)
 set(CMAKE_SYSTEM_PROCESSOR aarch64)
+set(CMAKE_C_COMPILER_TARGET aarch64-linux-gnu)
+set(CMAKE_LINKER_TYPE LLD)
 cmake_path(SET CMAKE_SYSROOT NORMALIZE ${CMAKE_CURRENT_LIST_DIR}/../build/tools/arm64)
 set(CMAKE_CROSSCOMPILING_EMULATOR qemu-aarch64-static -L ${CMAKE_SYSROOT})
 

@@ -61,7 +61,6 @@ mirrors()
 # directory that is removed when the script exits.
 open_suite()
 {
-    keyring=/usr/share/keyrings/debian-archive-keyring.gpg
     signed=
     if [ -r "$keyring" ]; then signed="[signed-by=$keyring] "; fi
     if [ -z "$(mirrors)" ]; then
@@ -103,5 +102,6 @@ unpack()
 codename=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release 2>/dev/null) || true
 tools=$(cd "$(dirname "$0")/.." && pwd)/build/tools
 log=${tools%/*}/setup.log
+keyring=/usr/share/keyrings/debian-archive-keyring.gpg
 suite_options=
 what=

@@ -29,7 +29,6 @@ jobs:
     with:
       name: step-${{ matrix.step }}
       command: .ci/run ${{ matrix.step }}
-      # The baseline of the instruction counts needs the compiler of Debian 12.
       container: ${{ matrix.step != 'image' && 'debian:12' || '' }}
 
   # The step "test" above covers Debian 12 as root.
@@ -41,7 +40,6 @@ jobs:
         include:
           - {name: debian-13, runner: ubuntu-24.04, container: "debian:13"}
           - {name: debian-13-arm64, runner: ubuntu-24.04-arm, container: "debian:13"}
-          - {name: ubuntu, runner: ubuntu-24.04, container: "ubuntu:24.04"}
     uses: ./.github/workflows/run.yml
     with:
       name: ${{ matrix.name }}
@@ -54,7 +52,7 @@ jobs:
     uses: ./.github/workflows/run.yml
     with:
       name: without-root
-      container: debian:12
+      container: debian:13
       command: |
         scripts/setup test
         useradd --create-home tester

@@ -44,6 +44,22 @@ jobs:
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      # The other containers test the toolchain that scripts/setup provides.
+      - name: Install GCC 16 and CMake 4.4
+        if: inputs.container == '' || inputs.container == 'debian:12'
+        run: |
+          prefix=$RUNNER_TEMP/toolchain
+          micromamba create -y -q -p "$prefix" -c conda-forge gxx_impl_linux-64=16 cmake=4.4
+          mkdir "$prefix/path"
+          for name in cc c++ gcc; do
+            printf '#!/bin/sh\nexec %s --sysroot=/ "$@"\n' "$prefix/bin/x86_64-conda-linux-gnu-$name" \
+              >"$prefix/path/$name"
+          done
+          chmod +x "$prefix"/path/*
+          ln -s "$prefix"/bin/cmake "$prefix"/bin/ctest "$prefix"/bin/cpack "$prefix/path"
+          ln -s "$prefix"/bin/x86_64-conda-linux-gnu-gcc-ar "$prefix/path/gcc-ar"
+          ln -s "$prefix"/bin/x86_64-conda-linux-gnu-gcc-ranlib "$prefix/path/gcc-ranlib"
+          echo "$prefix/path" >>"$GITHUB_PATH"
       - run: ${{ inputs.command }}
       - if: failure()
         uses: actions/upload-artifact@v4

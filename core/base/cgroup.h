@@ -9,7 +9,6 @@
 #ifndef CORE_BASE_CGROUP_H
 #define CORE_BASE_CGROUP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct cgroup_limits {

@@ -7,7 +7,6 @@
 #ifndef CORE_BASE_CRC32C_H
 #define CORE_BASE_CRC32C_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -7,8 +7,6 @@
 #ifndef CORE_BASE_LOG_H
 #define CORE_BASE_LOG_H
 
-#include <stdbool.h>
-
 #include "core/base/error.h"
 
 #define LOG_BURST 20

@@ -10,7 +10,6 @@
 #ifndef CORE_BASE_LOG_OUTPUT_H
 #define CORE_BASE_LOG_OUTPUT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -77,8 +77,8 @@ static uint64_t n_counting_threads;
 static pthread_key_t shard_key;
 bool mem_saves_addresses;
 uint64_t mem_value_max_bytes = INT64_MAX / 8;
-static _Thread_local struct shard *own_shard;
-static _Thread_local int64_t unreported_bytes; /* The change that the limit does not yet know. */
+static thread_local struct shard *own_shard;
+static thread_local int64_t unreported_bytes; /* The change that the limit does not yet know. */
 
 static bool may_refuse(enum mem_purpose purpose)
 {

@@ -9,7 +9,6 @@
 #ifndef CORE_BASE_MEM_H
 #define CORE_BASE_MEM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -13,11 +13,11 @@
 
 #define UNLIMITED_BYTES (INT64_MAX / 4)
 
-_Thread_local bool mem_is_refusable;
-static _Thread_local int64_t own_prepaid_bytes;
+thread_local bool mem_is_refusable;
+static thread_local int64_t own_prepaid_bytes;
 
 static struct {
-    _Alignas(64) int64_t available_bytes;
+    alignas(64) int64_t available_bytes;
     /* Freed pages stay resident for seconds, so only growth counts towards the next measurement. */
     int64_t until_measurement_bytes;
     /* The largest amounts that mem_prepay() has lacked
@@ -32,7 +32,7 @@ static struct {
 } process = {UNLIMITED_BYTES, UNLIMITED_BYTES, .lock = PTHREAD_MUTEX_INITIALIZER, .statm_fd = -1};
 
 /* Every write reads this, so it does not share a cache line with the figures that change. */
-static _Alignas(64) enum { PRESSURE_NONE, PRESSURE_SHORT, PRESSURE_FULL } pressure;
+static alignas(64) enum { PRESSURE_NONE, PRESSURE_SHORT, PRESSURE_FULL } pressure;
 
 /* anonymous_bytes() returns the resident memory that the kernel cannot reclaim, or 0 if that is
  * unknown. The file stays open, because clients may use up the descriptors. */

@@ -18,7 +18,6 @@
 #ifndef CORE_BASE_MEM_LIMIT_H
 #define CORE_BASE_MEM_LIMIT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define MEM_STEP_BYTES (64 << 10)
@@ -53,7 +52,7 @@ bool mem_is_short(void);
 
 /* mem_set_refusable() declares whether the allocations of this thread may be refused from now on.
  * It returns the previous state, which the caller restores. */
-extern _Thread_local bool mem_is_refusable;
+extern thread_local bool mem_is_refusable;
 static inline bool mem_set_refusable(bool is_refusable)
 {
     bool was = mem_is_refusable;

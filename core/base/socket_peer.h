@@ -8,7 +8,6 @@
 #ifndef CORE_BASE_SOCKET_PEER_H
 #define CORE_BASE_SOCKET_PEER_H
 
-#include <stdbool.h>
 #include <sys/socket.h>
 
 /* socket_peer_address() stores the peer's address in *ret. It returns false, and leaves *ret

@@ -12,7 +12,6 @@
 #define CORE_BASE_STALL_H
 
 #include <pthread.h>
-#include <stdbool.h>
 
 #define STALL_EVERY_MS 20u /* Interval between two calls of the stall callback. */
 

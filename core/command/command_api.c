@@ -14,7 +14,7 @@
 #define ELEMENT_BYTES 8 /* The estimated memory overhead of each argument, in bytes. */
 
 const struct script_host *script_host;
-_Thread_local struct script_scope *script_scope;
+thread_local struct script_scope *script_scope;
 uint64_t script_library_generation;
 
 /* ---- running --------------------------------------------------------------------------------- */

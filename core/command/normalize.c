@@ -8,7 +8,7 @@
 #include "core/command/call.h"
 #include "core/command/execute.h"
 
-static _Thread_local const struct normalized *latest_rewrite; /* It is NULL between commands. */
+static thread_local const struct normalized *latest_rewrite; /* It is NULL between commands. */
 
 struct call normalize_original(const struct call *call)
 {

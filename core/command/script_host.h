@@ -37,7 +37,7 @@ extern const struct script_host *script_host;
 
 /* A plugin that routes commands sets this pointer to tell the script host where a script runs. The
  * core does not use it. */
-extern _Thread_local struct script_scope *script_scope;
+extern thread_local struct script_scope *script_scope;
 /* Several plugins can remove a function library, and count that here with an atomic addition. */
 extern uint64_t script_library_generation;
 

@@ -21,7 +21,7 @@
 
 struct unit_limits unit_limits = {.max_logged_bytes = EFFECTS_BYTES_MAX - (64u << 20),
                                   .poll_bytes = UNIT_POLL_BYTES};
-_Thread_local struct unit *unit_current;
+thread_local struct unit *unit_current;
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct slow_unit *slow_units;

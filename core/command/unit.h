@@ -67,7 +67,7 @@ struct unit {
     struct slow_unit slow;
 };
 
-extern _Thread_local struct unit *unit_current; /* The innermost unit, or NULL. */
+extern thread_local struct unit *unit_current; /* The innermost unit, or NULL. */
 
 /* unit_run_write() runs a command with COMMAND_WRITE whose partitions are locked. It ensures that a
  * memory error means that nothing happened, by one rule: a write that could fail after its first
@@ -101,7 +101,7 @@ enum unit_stop unit_after_command(const struct command *def);
 
 /* unit_exit_stuck() logs a message and ends the process without a shutdown, which would wait for
  * the stuck command. That command is not in the log, so a restart takes it back. [any-thread] */
-_Noreturn void unit_exit_stuck(const char *message);
+[[noreturn]] void unit_exit_stuck(const char *message);
 
 /* unit_each_slow() calls each() for the slow units, oldest first, with the list's lock held. */
 void unit_each_slow(void (*each)(struct slow_unit *slow, void *arg), void *arg);

@@ -46,7 +46,7 @@ static int find_object(struct dl_phdr_info *info, size_t size, void *arg)
     return 1;
 }
 
-_Thread_local volatile uint32_t attribution_n_returns;
+thread_local volatile uint32_t attribution_n_returns;
 
 void attribution_add(const struct plugin *plugin, const void *inside)
 {

@@ -14,7 +14,7 @@
 /* This counter is the number of times that the current thread has returned from a plugin command.
  * The watchdog uses it to distinguish many short commands in one event-loop iteration from one
  * command that never returns. */
-extern _Thread_local volatile uint32_t attribution_n_returns;
+extern thread_local volatile uint32_t attribution_n_returns;
 
 /* attribution_add() and attribution_remove() are called by the plugin registry when it adds or
  * removes a plugin. `inside` is any address within the plugin's shared object. */

@@ -99,7 +99,7 @@ static int run_program(const struct plugin *plugin, const struct option_setting 
                  plugin->name);
         return 0;
     }
-    char(*variables)[VARIABLE_BYTES] = mem_alloc(MEM_CONFIG, (n_settings + 1) * VARIABLE_BYTES);
+    char (*variables)[VARIABLE_BYTES] = mem_alloc(MEM_CONFIG, (n_settings + 1) * VARIABLE_BYTES);
 
     if (variables == NULL)
         return error_set(error, LOOM_E_NOMEM,

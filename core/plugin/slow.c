@@ -16,7 +16,7 @@
  * that note. */
 enum { NOTE_FREE, NOTE_TAKEN, NOTE_WRITTEN };
 
-_Thread_local volatile uint8_t slow_marks[SLOW_CATEGORIES];
+thread_local volatile uint8_t slow_marks[SLOW_CATEGORIES];
 
 static void slow_timer_set(timer_t timer, uint64_t ns, bool repeats)
 {

@@ -23,7 +23,7 @@ enum slow_mark { SLOW_NO_CALL, SLOW_BEGUN, SLOW_SEEN, SLOW_COUNTED };
  * continue. */
 enum slow_category { SLOW_POLICY, SLOW_FUNCTION, SLOW_CALLED_BACK, SLOW_CATEGORIES };
 
-extern _Thread_local volatile uint8_t slow_marks[SLOW_CATEGORIES];
+extern thread_local volatile uint8_t slow_marks[SLOW_CATEGORIES];
 
 #define SLOW_MARKED(category, after, ...)                                                          \
     do {                                                                                           \

@@ -8,8 +8,6 @@
 #ifndef CORE_SERVER_PACE_H
 #define CORE_SERVER_PACE_H
 
-#include <stdbool.h>
-
 #include "core/base/clock.h"
 
 #define PACE_BUDGET_US 2000u

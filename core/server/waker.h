@@ -11,7 +11,6 @@
 #ifndef CORE_SERVER_WAKER_H
 #define CORE_SERVER_WAKER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
 

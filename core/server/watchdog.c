@@ -44,7 +44,7 @@ static struct {
     bool is_running;
 } watchdog = {.lock = PTHREAD_MUTEX_INITIALIZER, .wake = PTHREAD_COND_INITIALIZER};
 
-static _Thread_local struct watched_thread *watched;
+static thread_local struct watched_thread *watched;
 
 static void give_answer(struct watched_thread *t)
 {

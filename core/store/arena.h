@@ -20,7 +20,6 @@
 #ifndef CORE_STORE_ARENA_H
 #define CORE_STORE_ARENA_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -406,7 +406,7 @@ bool store_compact(struct store *store, uint32_t first, uint32_t stride, uint64_
  * pay for. The partitions take turns, so that none of them is neglected. */
 static int64_t pay_churn(struct store *store, int64_t owed)
 {
-    static _Thread_local uint32_t turn;
+    static thread_local uint32_t turn;
     uint32_t n = store->n_partitions, n_idle = 0;
     struct partition_set done = {{0}};
     bool has_skipped = false;

@@ -11,7 +11,7 @@
 /* This limit keeps the sum over the commands of a transaction from overflowing. */
 #define RESERVE_BYTES_MAX (1ull << 40)
 
-_Thread_local uint32_t dry_run_owed_pools;
+thread_local uint32_t dry_run_owed_pools;
 
 /* ---- counting -------------------------------------------------------------------------------- */
 

@@ -47,7 +47,7 @@ void dry_run_attach_all(struct store *store, const struct partition_set *set, st
  * LOOM_E_NOSPACE if the write could not be kept. */
 int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_ms);
 /* This is the mask of the pools in which this thread's admitted write has yet to make space. */
-extern _Thread_local uint32_t dry_run_owed_pools;
+extern thread_local uint32_t dry_run_owed_pools;
 /* dry_run_protect() protects one key like the keys of a large write. The caller holds its lock. */
 void dry_run_protect(const struct store_key *key);
 /* dry_run_value_max() returns about the size of the largest value that the key's pool could keep,

@@ -16,7 +16,7 @@
 
 /* ---- buffers --------------------------------------------------------------------------------- */
 
-_Thread_local struct effects *effects_current;
+thread_local struct effects *effects_current;
 
 /* may_record() returns true if the running command may add `bytes` to its records, for which it
  * needs `needed_bytes` of memory. */

@@ -95,7 +95,7 @@ struct effects {
     const struct store_key *last_key; /* The key of the last redo record if it is a patch. */
 };
 
-extern _Thread_local struct effects *effects_current;
+extern thread_local struct effects *effects_current;
 
 static inline bool effects_are_recorded(void)
 {

@@ -7,7 +7,7 @@
 #include "core/store/types.h"
 
 /* The total size of the large allocations that objects have given up on this thread (object.c). */
-extern _Thread_local uint64_t object_disowned_bytes;
+extern thread_local uint64_t object_disowned_bytes;
 
 /* ---- effects.c ------------------------------------------------------------------------------- */
 

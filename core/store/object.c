@@ -23,7 +23,7 @@
 
 /* ---- the object heap ------------------------------------------------------------------------- */
 
-_Thread_local uint64_t object_disowned_bytes;
+thread_local uint64_t object_disowned_bytes;
 
 static struct object *heap_owner(struct loom_heap *heap)
 {

@@ -7,8 +7,8 @@
 #include "core/store/effects.h"
 #include "core/store/store_private.h"
 
-_Thread_local struct store_writer store_writer;
-_Thread_local bool store_change_notified;
+thread_local struct store_writer store_writer;
+thread_local bool store_change_notified;
 
 struct observers *store_observers(struct store *store) { return &store->observers; }
 struct fence *store_fence(struct store *store) { return &store->fence; }

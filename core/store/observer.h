@@ -74,7 +74,7 @@ struct store_writer {
     bool keeps_expired; /* True if the thread only reads, and must not remove expired keys. */
     void (*before_eviction)(const loom_entry *e); /* If set, it sees each evicted entry. */
 };
-extern _Thread_local struct store_writer store_writer;
+extern thread_local struct store_writer store_writer;
 
 /* The fence delays the reply to a write until all earlier invalidations have been delivered. The
  * observer increments `raised` for a change and advances `cleared` as changes are delivered. Both
@@ -97,7 +97,7 @@ static inline bool fence_holds(const struct fence *fence, uint64_t wait_id)
     return wait_id != 0 && wait_id > __atomic_load_n(&fence->cleared, __ATOMIC_SEQ_CST);
 }
 /* This flag is true if the current thread has reported a change since the flag was last cleared. */
-extern _Thread_local bool store_change_notified;
+extern thread_local bool store_change_notified;
 
 void observer_notify_event(const struct partition *p, const struct index_key *key,
                            uint32_t event_class, const char *name);

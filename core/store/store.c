@@ -441,7 +441,7 @@ uint64_t store_db_items(const struct store *store, uint8_t logical, uint64_t *re
 
 /* ---- locks ----------------------------------------------------------------------------------- */
 
-_Thread_local bool store_has_waited;
+thread_local bool store_has_waited;
 
 void store_lock(pthread_mutex_t *lock)
 {

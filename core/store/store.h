@@ -355,7 +355,7 @@ void store_expire(struct store *store, uint32_t partition, uint64_t now_ms, uint
 
 /* This is true if the thread has waited since it last read the clock. The next command reads the
  * clock again once it holds its locks. store_lock() is a stall_lock() that sets the variable. */
-extern _Thread_local bool store_has_waited;
+extern thread_local bool store_has_waited;
 void store_lock(pthread_mutex_t *lock);
 void partition_lock(struct partition *p, uint64_t now_ms);
 /* partition_lock_or_skip() returns false instead of waiting for a slow command (stall.h). */

@@ -1,4 +1,4 @@
-/* This example is the eviction policy of random.c, written in C++17 against the same plugin API.
+/* This example is the eviction policy of random.c, written in C++23 against the same plugin API.
  *
  * Two rules apply in C++. No exception may propagate into the host. The instance is raw zeroed
  * memory that contains the option values, so it must be a plain struct without constructors or
@@ -69,7 +69,7 @@ const loom_option options[] = {
     LOOM_OPTION_END,
 };
 
-/* C++17 has no designated initializers, so a lambda builds the constant table instead. */
+/* Designated initializers would have to follow the order of the members, so a lambda sets them. */
 const loom_eviction_ops ops = [] {
     loom_eviction_ops o{};
     o.struct_size = sizeof o;

@@ -31,11 +31,9 @@ ERROR_CODES = "ERR|BUSY|CLUSTERDOWN|CROSSSLOT|EXECABORT|LOADING|MISCONF|MOVED|NO
 COMPARISON = r"\b(str\w*(str|cmp)|mem(mem|cmp)|slice_(begins|take|is))\("
 ERROR_SEARCH = re.compile(rf'{COMPARISON}([^,;]*(error|refusal)|[^;"]*"-?({ERROR_CODES}))|str\w*str\([^,;]*->str')
 HEADER_CHECKS = [  # Each public header is compiled on its own with these commands.
-    ["gcc", "-std=c11", "-pedantic-errors", "-x", "c"],
-    ["g++", "-std=c++17", "-pedantic-errors", "-x", "c++"],
-    ["clang", "-std=c11", "-pedantic-errors", "-x", "c"],
-    ["clang++", "-std=c++17", "-pedantic-errors", "-x", "c++"],
-]
+    [compiler, f"-std={standard}", "-pedantic-errors", "-x", standard.rstrip("0123456789")]
+    for compiler in ("cc", "clang-22")
+    for standard in ("c23", "c++23", "c11", "c++17")]  # A plugin may wrap a library that needs an older one.
 
 
 def functions(lines):

@@ -16,7 +16,7 @@ import sys
 from tree import ROOT, source_files
 from words import COMMENT_OR_LITERAL, IDENTIFIER
 
-STATIC = re.compile(r"^(?:_Thread_local |__thread )?static ([^;]*);", re.M)
+STATIC = re.compile(r"^(?:thread_local |_Thread_local |__thread )?static ([^;]*);", re.M)
 NESTED = re.compile(r"\{[^{}]*\}|\[[^][]*\]")
 MACRO = re.compile(r"^#define (\w+)(.*)", re.M)
 

@@ -7,7 +7,7 @@
 #include "core/base/hash.h"
 
 const struct loom_type fake_type = {COLLECTION_TYPE_FIELDS, .name = "fake"};
-_Thread_local uint64_t fake_fail_in;
+thread_local uint64_t fake_fail_in;
 
 static bool fails(void) { return fake_fail_in > 0 && --fake_fail_in == 0; }
 

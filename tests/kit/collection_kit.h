@@ -7,7 +7,7 @@
 
 extern const struct loom_type fake_type;
 /* If this is k, the k-th following allocation on this thread fails. 0 disables the failure. */
-extern _Thread_local uint64_t fake_fail_in;
+extern thread_local uint64_t fake_fail_in;
 
 struct fake_object {
     struct loom_heap heap;

@@ -15,7 +15,6 @@
 #ifndef TESTS_KIT_LIN_H
 #define TESTS_KIT_LIN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/base/bytes.h"

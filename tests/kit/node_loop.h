@@ -6,7 +6,7 @@
 
 extern const struct loom_loop node_loop;
 
-void node_die(const char *format, ...) LOOM_PRINTF(1, 2) __attribute__((noreturn));
+[[noreturn]] void node_die(const char *format, ...) LOOM_PRINTF(1, 2);
 bool node_must_fail(struct node_host *h);
 static inline struct node_host *node_host_of(const struct loom_host *host)
 {

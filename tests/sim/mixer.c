@@ -128,7 +128,7 @@ static void mixer_plan(struct sim *sim, struct sim_mixer *m)
     m->counts = dice == 0;
     m->own_key = dice == 4 && sim->setup.max_items == 0 ? ++sim->n_own_keys : 0;
     if (m->counts || m->own_key != 0) {
-        _Static_assert(sizeof count == sizeof own, "one loop copies either");
+        static_assert(sizeof count == sizeof own, "one loop copies either");
         for (size_t i = 0; i < sizeof count / sizeof count[0]; i++) plan_command(m, step, (m->counts ? count : own)[i]);
         return;
     }

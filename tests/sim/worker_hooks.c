@@ -20,7 +20,7 @@
 #define KILL_US 10000     /* A leader that cannot finish a batch is killed within this time. */
 #define ALLOCATIONS_MAX 4 /* One of this many first allocations of a command fails. */
 
-#define WRAPPED(name) __typeof__(name) __real_##name, __wrap_##name
+#define WRAPPED(name) typeof(name) __real_##name, __wrap_##name
 WRAPPED(member_execute);
 WRAPPED(request_execute);
 WRAPPED(request_read_if);

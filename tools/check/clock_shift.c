@@ -27,7 +27,7 @@ static int read_shifted_clock(clockid_t clock, struct timespec *ret)
     return rc;
 }
 
-LOOM_EXPORT __typeof__(clock_gettime) clock_gettime __attribute__((alias("read_shifted_clock")));
+LOOM_EXPORT typeof(clock_gettime) clock_gettime __attribute__((alias("read_shifted_clock")));
 
 LOOM_EXPORT int gettimeofday(struct timeval *restrict ret, void *restrict zone)
 {

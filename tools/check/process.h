@@ -19,14 +19,14 @@ bool check_process_run(const struct conformance_check *check, const struct subje
 
 /* check_process_restart() ends a check by executing this program again, with another process id,
  * other addresses and a shifted system clock, and with input_fd as its standard input. */
-_Noreturn void check_process_restart(const struct subject *subject, int input_fd);
+[[noreturn]] void check_process_restart(const struct subject *subject, int input_fd);
 /* check_process_init() is the first call of main(). In a restarted program, it returns the section
  * of the plugin under test, for which main() calls check_process_finish(). Otherwise it returns
  * NULL. */
 const char *check_process_init(char **argv);
 /* check_process_finish() calls run(), reports its result to the parent, and exits. */
-_Noreturn void check_process_finish(int (*run)(const struct subject *, struct error *),
-                                    const struct subject *subject);
+[[noreturn]] void check_process_finish(int (*run)(const struct subject *, struct error *),
+                                       const struct subject *subject);
 
 /* clock_shift_set() adds to the system time that this process and its plugins read. */
 void clock_shift_set(int64_t seconds);

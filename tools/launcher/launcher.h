@@ -19,7 +19,7 @@
 void launcher_log(const char *format, ...) LOOM_PRINTF(1, 2);
 void launcher_fail(const char *format, ...) LOOM_PRINTF(1, 2) __attribute__((noreturn));
 /* launcher_finish() flushes standard output and exits, with code 0 unless that fails. */
-void launcher_finish(void) __attribute__((noreturn));
+[[noreturn]] void launcher_finish(void);
 char *launcher_format(const char *format, ...) LOOM_PRINTF(1, 2) __attribute__((returns_nonnull));
 /* launcher_string() returns the buffer's content as a C string, and empties the buffer. */
 char *launcher_string(struct text *text) __attribute__((returns_nonnull));
@@ -62,7 +62,7 @@ bool node_succeeds(pid_t pid);
 const char *node_check(void);
 /* node_execute() replaces the launcher with loomcache. If launcher.daemonize is set, the node runs
  * in the background, and the launcher exits when the node serves clients or has failed. */
-void node_execute(const char *ini_path) __attribute__((noreturn));
+[[noreturn]] void node_execute(const char *ini_path);
 
 /* ---- the front ends -------------------------------------------------------------------------- */
 

@@ -11,8 +11,7 @@
 
 #include "tools/launcher/launcher.h"
 
-__attribute__((noreturn)) static void execute_sibling(const char *const *argv,
-                                                      char *const *environment)
+[[noreturn]] static void execute_sibling(const char *const *argv, char *const *environment)
 {
     char self[PATH_MAX] = "";
     const char *slash;

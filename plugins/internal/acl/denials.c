@@ -40,10 +40,10 @@ static size_t copy_truncated(char *to, size_t capacity, struct loom_slice from)
 
 static bool entries_can_merge(const struct denial_entry *old, const struct denial_entry *new)
 {
-    return old->reason == new->reason &&strcmp(old->context, new->context) == 0 &&
-           new->created_ms <= old->updated_ms + MERGE_WINDOW_MS &&slice_equal(
-                                                    slice_of(old->object, old->object_bytes),
-                                                    slice_of(new->object, new->object_bytes)) &&
+    return old->reason == new->reason && strcmp(old->context, new->context) == 0 &&
+           new->created_ms <= old->updated_ms + MERGE_WINDOW_MS &&
+           slice_equal(slice_of(old->object, old->object_bytes),
+                       slice_of(new->object, new->object_bytes)) &&
            slice_equal(slice_of(old->user, old->user_bytes), slice_of(new->user, new->user_bytes));
 }
 

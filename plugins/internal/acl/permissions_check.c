@@ -10,7 +10,7 @@
 #include "plugins/common/glob.h"
 #include "plugins/internal/common/command_properties.h"
 
-_Static_assert(PERMISSIONS_WORD_MAX <= GLOB_ONCE_MAX, "A pattern must fit glob_match_once().");
+static_assert(PERMISSIONS_WORD_MAX <= GLOB_ONCE_MAX, "A pattern must fit glob_match_once().");
 
 enum { RESULT_UNKNOWN, RESULT_ALLOWED, RESULT_REFUSED };
 

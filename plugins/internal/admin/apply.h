@@ -48,7 +48,7 @@ struct apply_question {
 
 /* This is the route of the client whose question the thread is asking, and otherwise
  * ROUTE_REMOTE. */
-extern _Thread_local enum client_route apply_asking_route;
+extern thread_local enum client_route apply_asking_route;
 
 struct apply_outcome {
     enum apply_result result;

@@ -20,7 +20,7 @@ static const char *const apply_results[APPLY_RESULTS] = {
     "applied", "waiting",  "needs a restart", "refused",          "running",
     "unknown", "harmless", "evicts here",     "evicts everywhere"};
 
-_Thread_local enum client_route apply_asking_route;
+thread_local enum client_route apply_asking_route;
 
 /* ---- questions and replies ------------------------------------------------------------------- */
 

@@ -9,8 +9,8 @@
 /* Maximum length of a node id. Its characters never need JSON escapes. */
 #define NODE_ID_BYTES 64u
 
-_Static_assert(JSON_ESCAPE_BYTES * sizeof(struct entry) + NODE_ID_BYTES + 160 <= CHAIN_BODY_BYTES,
-               "a fully escaped entry must fit in CHAIN_BODY_BYTES");
+static_assert(JSON_ESCAPE_BYTES * sizeof(struct entry) + NODE_ID_BYTES + 160 <= CHAIN_BODY_BYTES,
+              "a fully escaped entry must fit in CHAIN_BODY_BYTES");
 
 void entry_fill(struct entry *entry, const struct audit_event *event)
 {

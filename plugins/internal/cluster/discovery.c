@@ -13,7 +13,7 @@
 
 #define FAILURE_LASTS_MS 3000u /* The doctor ignores a failure that a retry ends sooner. */
 
-_Static_assert(PEERS_MAX <= PEER_CHECK_MAX, "every discovered peer must be validated");
+static_assert(PEERS_MAX <= PEER_CHECK_MAX, "every discovered peer must be validated");
 
 struct discovery_check {
     struct peer_check_input peers[PEERS_MAX];

@@ -24,8 +24,8 @@
 /* Minimum for that timeout, because a busy machine can be silent for this long. */
 #define SILENT_MIN_MS 1000u
 
-_Static_assert(CLUSTER_PORT_OFFSET == 10000,
-               "options.c and the configuration files document this offset as 10000");
+static_assert(CLUSTER_PORT_OFFSET == 10000,
+              "options.c and the configuration files document this offset as 10000");
 
 /* ---- the announced host name ----------------------------------------------------------------- */
 

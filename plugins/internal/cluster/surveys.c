@@ -42,7 +42,7 @@ struct open_survey {
 };
 
 /* The survey whose finish() is running on this thread. */
-static _Thread_local struct open_survey *finishing;
+static thread_local struct open_survey *finishing;
 
 static struct surveys *surveys_of(const struct server *server)
 {

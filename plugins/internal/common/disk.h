@@ -9,7 +9,6 @@
 #ifndef PLUGINS_INTERNAL_COMMON_DISK_H
 #define PLUGINS_INTERNAL_COMMON_DISK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

@@ -282,7 +282,7 @@ static bool serve_file(struct console_request *request, struct loom_slice path)
  * free(). The console therefore leaves the allocation as it is. It charges each one to the request
  * that is running, and returns the sum when the request ends. */
 static json_malloc_t plain_json_alloc;
-static _Thread_local struct console_request *running_request;
+static thread_local struct console_request *running_request;
 
 static void *charged_json_alloc(size_t bytes)
 {

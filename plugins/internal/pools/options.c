@@ -7,7 +7,7 @@
 
 #define CONFIG_VALUES struct pools_config
 
-_Static_assert(CONFIG_DATABASES == STORE_DBS, "the configuration must know every database");
+static_assert(CONFIG_DATABASES == STORE_DBS, "the configuration must know every database");
 
 const char *pools_key_name(uint32_t db, const char *key, char ret[CONFIG_NAME_MAX])
 {

@@ -28,7 +28,7 @@ struct late_message {
 
 /* ---- the budget of a thread --------------------------------------------------------------- */
 
-static _Thread_local struct time_budget budget = {.max_ns = BUDGET_NS};
+static thread_local struct time_budget budget = {.max_ns = BUDGET_NS};
 
 void backlog_charge(uint64_t ns)
 {

@@ -15,7 +15,7 @@
 #define ANNOUNCE_EVERY_MS 100u
 
 /* The time at which this thread last announced its script to other nodes, or 0 if it has not. */
-static _Thread_local uint64_t announced_ms;
+static thread_local uint64_t announced_ms;
 /* The atomic sum of account_memory(). MEM_SCRIPT also counts source texts, which must be kept. */
 static uint64_t languages_bytes;
 

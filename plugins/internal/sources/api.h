@@ -2,7 +2,6 @@
 #ifndef PLUGINS_INTERNAL_SOURCES_API_H
 #define PLUGINS_INTERNAL_SOURCES_API_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define SERVICE_SOURCES "sources"

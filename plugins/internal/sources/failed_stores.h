@@ -8,7 +8,6 @@
 #ifndef PLUGINS_INTERNAL_SOURCES_FAILED_STORES_H
 #define PLUGINS_INTERNAL_SOURCES_FAILED_STORES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define FAILED_STORES_FAULT_MS 2500u /* Stores of several rows must fail for this long. */

@@ -54,7 +54,7 @@ struct guarded_unit {
     struct state_key pending;
     char refusal[320];
 };
-extern _Thread_local struct guarded_unit *guarded_unit; /* The open unit, or NULL. */
+extern thread_local struct guarded_unit *guarded_unit; /* The open unit, or NULL. */
 
 /* guarded_unit_begin() returns false if a unit is open already, or if there is no log. Otherwise
  * guarded_unit_end() must follow, which returns false if it has replaced the reply. */

@@ -15,7 +15,7 @@
 #define REPLY_EXTRA_BYTES                                                                          \
     (64u << 10) /* The reply of a write-through may exceed value_max by this. */
 
-_Thread_local struct guarded_unit *guarded_unit;
+thread_local struct guarded_unit *guarded_unit;
 
 bool guard_next_effect(size_t *offset, size_t end, struct effect_record *ret)
 {

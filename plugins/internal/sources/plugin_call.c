@@ -122,7 +122,7 @@ extern int mallctl(const char *, void *, size_t *, void *, size_t) __attribute__
  * It is 0 without jemalloc. Some libraries, such as libpq, accept no allocator of their user. */
 static uint64_t thread_heap_bytes(void)
 {
-    static _Thread_local const uint64_t *allocated, *freed;
+    static thread_local const uint64_t *allocated, *freed;
     size_t bytes = sizeof freed;
 
     if (freed == NULL &&

@@ -39,7 +39,7 @@ struct client_wait {
     uint32_t n_keys, capacity, n_checked;
 };
 
-static _Thread_local struct index waits;
+static thread_local struct index waits;
 
 /* ---- the state of a client ------------------------------------------------------------------- */
 

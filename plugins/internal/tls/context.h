@@ -10,7 +10,6 @@
 #ifndef PLUGINS_INTERNAL_TLS_CONTEXT_H
 #define PLUGINS_INTERNAL_TLS_CONTEXT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/base/error.h"

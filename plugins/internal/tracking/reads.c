@@ -10,7 +10,7 @@
 #include "plugins/internal/tracking/tracking.h"
 
 /* The tracking client for which this thread is running a command, unless that is a request. */
-static _Thread_local struct tracker *running;
+static thread_local struct tracker *running;
 
 static bool should_track(const struct tracker *reader)
 {

@@ -236,7 +236,7 @@ static uint64_t invalidate_key(struct tracking *t, const struct loom_slice *key,
 
 void table_invalidate(struct tracking *t, const struct loom_slice *key, uint64_t writer)
 {
-    static _Thread_local struct time_budget budget = {.max_ns = BUDGET_NS};
+    static thread_local struct time_budget budget = {.max_ns = BUDGET_NS};
 
     if (t->owed_seq == 0 && time_budget_left_ns(&budget) == 0) t->owed_seq = fence_raise(t);
     if (t->owed_seq != 0) {

@@ -30,7 +30,7 @@ static inline struct loom_slice mc_text_next_word(const char **at, const char *e
 {
     const char *first = *at;
 
-    while (first < end && *first == ' ') first++;
+    while (first != end && *first == ' ') first++;
     const char *space = memchr(first, ' ', (size_t)(end - first));
 
     *at = space != NULL ? space : end;

@@ -54,7 +54,7 @@ def test_redis_py(scene):
 @pytest.mark.timeout(300)
 def test_ioredis_and_node_redis(scene):
     node = node_js.packages()
-    for package in ["ioredis-5", "redis-5"] + ["ioredis", "redis"] * (node_js.node_major(node) >= 20):
+    for package in "ioredis-5", "redis-5", "ioredis", "redis":
         says_done(node, node_js.FOLDER / "types.mjs", package, scene.node().port)
 
 
@@ -113,8 +113,6 @@ def running(words, **how):
 
 def work_through_a_failover(scene, library):
     node = node_js.packages(FOLDER)
-    if node_js.node_major(node) < 20:
-        pytest.skip(f"{library} wants Node.js 20")
     cluster = three_nodes(scene)
     with running([node, FOLDER / "work.mjs", library, N_JOBS, *(each.port for each in cluster.nodes)],
                  stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
@@ -138,8 +136,6 @@ def test_bullmq(scene):
 @pytest.mark.timeout(400)
 def test_bullmq_at_surviving_nodes(scene):
     node = node_js.packages(FOLDER)
-    if node_js.node_major(node) < 20:
-        pytest.skip("bullmq wants Node.js 20")
     cluster = Cluster(scene).start_all()
     with running([node, FOLDER / "work.mjs", "bullmq_once", 200, *(each.port for each in cluster.nodes[:2])],
                  stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:

@@ -9,7 +9,7 @@ def test_hiredis(scene):
     program = where.work() / "hiredis"
     cc = os.environ.get("CC", "cc")
     built = subprocess.run(
-        [cc, "-std=gnu11", "-Wall", "-Wextra", "-O1", "-o", program,
+        [cc, "-std=gnu23", "-Wall", "-Wextra", "-O1", "-o", program,
          where.E2E / "native" / "hiredis.c", "-lhiredis"],
         capture_output=True, text=True, timeout=60, check=False)
     assert built.returncode == 0, built.stderr

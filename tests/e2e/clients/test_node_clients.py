@@ -6,18 +6,15 @@ import subprocess
 
 import pytest
 
-from kit.node_js import FOLDER, node_major, packages
+from kit.node_js import FOLDER, packages
 
 pytestmark = pytest.mark.slow
 
 PASSWORD = "a password"
 
 
-def run_program(scene, name, package, minimum=0):
+def run_program(scene, name, package):
     node = packages()
-    if node_major(node) < minimum:
-        pytest.skip(f"{package} wants Node.js {minimum}, this is {node_major(node)}; the major before "
-                    "it is tested")
     open_server, locked = scene.node(), scene.node(server__requirepass=PASSWORD)
     done = subprocess.run(
         [node, FOLDER / name, package, str(open_server.port), str(locked.port), PASSWORD],
@@ -30,7 +27,7 @@ def run_program(scene, name, package, minimum=0):
 
 @pytest.mark.timeout(300)
 def test_node_redis(scene):
-    run_program(scene, "node_redis.mjs", "redis", 20)
+    run_program(scene, "node_redis.mjs", "redis")
 
 
 @pytest.mark.timeout(300)
@@ -40,7 +37,7 @@ def test_node_redis_5(scene):
 
 @pytest.mark.timeout(300)
 def test_ioredis(scene):
-    run_program(scene, "ioredis.mjs", "ioredis", 20)
+    run_program(scene, "ioredis.mjs", "ioredis")
 
 
 @pytest.mark.timeout(300)

@@ -15,7 +15,7 @@ import redis
 from redis.cluster import RedisCluster
 
 from kit.cluster import Cluster, as_map, status
-from kit.node_js import FOLDER, node_major, packages
+from kit.node_js import FOLDER, packages
 from kit.programs import required
 from kit.until import until
 from kit.wire import Closed, Refused
@@ -199,7 +199,7 @@ class MapWatcher(threading.Thread):
 
 def tour(scene, routing):
     node = packages()
-    names = ["redis-5", "ioredis-5"] + (["redis", "ioredis"] if node_major(node) >= 20 else [])
+    names = ["redis-5", "ioredis-5", "redis", "ioredis"]
     cluster = Cluster(scene, cluster__routing=routing, cluster__groups=16)
     cluster.start_all().calm()
     programs = [Program(scene, node, name, routing, cluster.ports) for name in names]

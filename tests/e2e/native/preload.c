@@ -65,7 +65,7 @@ static bool name_contains(int fd, const char *part)
             errno = EIO;                                                                                               \
             return -1;                                                                                                 \
         }                                                                                                              \
-        return ((ssize_t(*)(int, const void *, size_t, off_t))dlsym(RTLD_NEXT, #name))(fd, from, bytes, at);           \
+        return ((ssize_t (*)(int, const void *, size_t, off_t))dlsym(RTLD_NEXT, #name))(fd, from, bytes, at);          \
     }
 PWRITE(pwrite)
 PWRITE(pwrite64)
@@ -80,7 +80,7 @@ static bool read_hangs(int fd, off_t at)
     ssize_t name(int fd, void *to, size_t bytes, off_t at)                                                             \
     {                                                                                                                  \
         while (read_hangs(fd, at)) usleep(10000);                                                                      \
-        return ((ssize_t(*)(int, void *, size_t, off_t))dlsym(RTLD_NEXT, #name))(fd, to, bytes, at);                   \
+        return ((ssize_t (*)(int, void *, size_t, off_t))dlsym(RTLD_NEXT, #name))(fd, to, bytes, at);                  \
     }
 PREAD(pread)
 PREAD(pread64)

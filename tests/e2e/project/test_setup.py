@@ -9,7 +9,7 @@ import pytest
 
 from kit import where
 
-PROGRAMS = "sh make dirname id sed uname getconf gcc cmake ninja pkg-config".split()
+PROGRAMS = "sh make dirname id sed uname getconf cc cmake ninja pkg-config".split()
 
 
 def system(directory, without=()):
@@ -42,7 +42,7 @@ def test_optional_libraries_are_named_but_not_needed(tmp_path):
 
 @pytest.mark.parametrize(("without", "message"), [
     (["libuv", "inih", "libcares", "lua5.1", "lua-5.1"], "libraries are missing: libuv inih libcares lua5.1\n"),
-    (["ninja", "cmake"], "programs are missing: cmake ninja\n"),
+    (["ninja"], "programs are missing: ninja\n"),
     (["pkg-config"], "programs are missing: pkg-config\n")])
 def test_make_run_names_what_is_missing(tmp_path, without, message):
     done = run(system(tmp_path, without), "make", "run")
@@ -50,10 +50,21 @@ def test_make_run_names_what_is_missing(tmp_path, without, message):
     assert done.stderr.count("missing") == 1 and done.stdout == ""
 
 
+@pytest.mark.parametrize(("program", "script", "wanted"), [
+    ("cc", "exit 1", "GCC 16 or Clang 22"), ("cmake", "echo cmake version 4.3.9", "CMake 4.4")])
+def test_an_old_toolchain_is_named(tmp_path, program, script, wanted):
+    env, old = system(tmp_path, [program]), tmp_path / "bin" / program
+    old.write_text(f"#!/bin/sh\n{script}\n")
+    old.chmod(0o755)
+    shutil.copytree(where.SOURCE / "scripts", tmp_path / "scripts", ignore=shutil.ignore_patterns("site"))
+    done = run(env, tmp_path / "scripts/setup", "build")  # The copy has no toolchain in build/tools.
+    assert done.returncode != 0 and f"{program} is missing or too old. Install {wanted}" in done.stderr
+
+
 @pytest.mark.parametrize("target", ["run", "test", "demo", "cluster"])
 def test_without_glibc_make_points_to_docker(tmp_path, target):
     """On macOS, getconf fails for the version of glibc. Nothing that is missing there may be needed before."""
-    env = system(tmp_path, ["getconf", "gcc", "cmake", "ninja", "pkg-config"])
+    env = system(tmp_path, ["getconf", "cc", "cmake", "ninja", "pkg-config"])
     os.symlink(shutil.which("false"), tmp_path / "bin" / "getconf")
     done = run(env, "make", target)
     assert done.returncode != 0 and done.stderr.startswith("setup: LoomCache needs Linux")

@@ -16,7 +16,6 @@
 #ifndef TOOLS_LOOMCTL_BACKUP_ARCHIVE_H
 #define TOOLS_LOOMCTL_BACKUP_ARCHIVE_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "core/base/error.h"

@@ -6,7 +6,6 @@
 #ifndef TOOLS_LOOMCTL_CLI_ARGS_H
 #define TOOLS_LOOMCTL_CLI_ARGS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

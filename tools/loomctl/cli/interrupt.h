@@ -3,8 +3,6 @@
 #ifndef TOOLS_LOOMCTL_CLI_INTERRUPT_H
 #define TOOLS_LOOMCTL_CLI_INTERRUPT_H
 
-#include <stdbool.h>
-
 #include "core/base/error.h"
 
 /* interrupt_watch() makes the first SIGINT, SIGTERM or SIGHUP only set a flag. A second one

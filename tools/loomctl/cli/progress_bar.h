@@ -6,7 +6,6 @@
 #ifndef TOOLS_LOOMCTL_CLI_PROGRESS_BAR_H
 #define TOOLS_LOOMCTL_CLI_PROGRESS_BAR_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

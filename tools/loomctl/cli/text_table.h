@@ -5,7 +5,6 @@
 #define TOOLS_LOOMCTL_CLI_TEXT_TABLE_H
 
 #include <hiredis/hiredis.h>
-#include <stdbool.h>
 
 #include "core/base/error.h"
 #include "core/base/text.h"

@@ -6,7 +6,6 @@
 #define TOOLS_LOOMCTL_CLIENT_LINK_H
 
 #include <hiredis/hiredis.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/base/bytes.h"

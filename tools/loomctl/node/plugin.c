@@ -85,7 +85,7 @@ static int write_skeleton(const struct example *example, const char *name, struc
     snprintf(directory, sizeof directory, "%s_%s", example->kind, name);
     snprintf(file, sizeof file, "%s.c", name);
     snprintf(cmake_text, sizeof cmake_text,
-             "cmake_minimum_required(VERSION 3.20)\nproject(DIRECTORY LANGUAGES C)\n\n"
+             "cmake_minimum_required(VERSION 4.4)\nproject(DIRECTORY LANGUAGES C)\n\n"
              "if(NOT CMAKE_BUILD_TYPE)\n    set(CMAKE_BUILD_TYPE RelWithDebInfo)\nendif()\n"
              "find_package(LoomCache 1 REQUIRED)\nloomcache_add_plugin(DIRECTORY %s)\n",
              file);

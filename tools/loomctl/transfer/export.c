@@ -33,8 +33,7 @@ struct written {            /* A key that has been written, identified by its of
     uint64_t offset;
 };
 
-struct export
-{
+struct export {
     struct part_file file;
     struct error *error;
     /* pending holds bytes not yet written at offset. scratch holds a key read from the file. */

@@ -288,7 +288,7 @@ static void run_iteration(void *arg)
 /* ---- the thread ------------------------------------------------------------------------------ */
 
 static const struct cluster *checked_cluster;
-static _Thread_local bool is_cluster_thread;
+static thread_local bool is_cluster_thread;
 
 /* may_wait_for_partition() states the rule that keeps elections independent of slow commands. */
 static bool may_wait_for_partition(void)

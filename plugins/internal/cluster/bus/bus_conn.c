@@ -17,7 +17,7 @@
 #define YOUNG_MS 1000 /* The loss of a connection younger than this is not logged as a warning. */
 #define ROUNDS_MAX 16 /* Maximum number of writes to one peer per event-loop iteration. */
 
-_Static_assert(BUS_WRITE_BYTES >= LINK_FRAME_MAX, "link_take() needs space for a whole frame");
+static_assert(BUS_WRITE_BYTES >= LINK_FRAME_MAX, "link_take() needs space for a whole frame");
 
 /* ---- creating and closing -------------------------------------------------------------------- */
 

@@ -34,7 +34,7 @@
 /* Reports are at least 2 ms apart, and 1 ms more for every 16 groups. */
 #define PAUSE_MS(n_groups) (2u + (n_groups) / 16u)
 
-_Static_assert(WAL_NODE_GROUPS_MAX <= LEVEL_GROUPS_MAX, "level_compute() must accept all groups");
+static_assert(WAL_NODE_GROUPS_MAX <= LEVEL_GROUPS_MAX, "level_compute() must accept all groups");
 
 static const struct levels no_levels = {LEVEL_NONE, LEVEL_NONE, LEVEL_NONE};
 

@@ -237,7 +237,7 @@ uint64_t cluster_run_once(struct cluster *c, uint64_t now_ms)
 bool cluster_holds_group_lock(const struct cluster *c)
 {
 #ifdef __GLIBC__
-    static _Thread_local pid_t self;
+    static thread_local pid_t self;
 
     if (self == 0) self = gettid();
     for (uint32_t i = 0; i < wal_node_n_ids(c->wal_node); i++)

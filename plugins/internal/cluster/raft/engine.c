@@ -83,7 +83,7 @@ int raft_tick(struct raft *raft, uint64_t now_ms, struct raft_update *ret, struc
 }
 
 static int receive(struct raft *raft, const struct raft_message *message,
-                   __typeof__(valid_message) *validate, uint64_t now_ms, struct raft_update *ret,
+                   typeof(valid_message) *validate, uint64_t now_ms, struct raft_update *ret,
                    struct error *error)
 {
     const struct engine_log *log = &raft->log;

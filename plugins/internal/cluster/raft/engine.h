@@ -93,7 +93,7 @@ struct raft {
 };
 
 #define EACH_SERVER(server, raft)                                                                  \
-    for (__typeof__(&(raft)->servers[0]) server = (raft)->servers;                                 \
+    for (typeof(&(raft)->servers[0]) server = (raft)->servers;                                     \
          server < (raft)->servers + (raft)->n_servers; server++)
 
 static inline uint64_t lesser(uint64_t a, uint64_t b) { return a < b ? a : b; }

@@ -23,7 +23,7 @@ static void detector_learn(struct detector *detector, uint64_t interval_ms)
     }
     *slot = (uint32_t)new;
     detector->sum += new;
-    detector->sum_squares += new *new;
+    detector->sum_squares += new * new;
     detector->next = (detector->next + 1) % DETECTOR_WINDOW;
 }
 

@@ -21,8 +21,8 @@
 #include "core/base/mutex.h"
 #include "plugins/internal/wal/files/headroom.h"
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
-               "frame headers are copied without byte swapping");
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
+              "frame headers are copied without byte swapping");
 
 enum { LINK_MORE = 1, LINK_COMPRESSED = 2, LINK_FIRST = 4, LINK_FLAGS = 7 };
 
@@ -31,8 +31,8 @@ struct link_header {
     uint8_t kind, flags;
     uint16_t channel;
 };
-_Static_assert(sizeof(struct link_header) == LINK_HEADER_BYTES,
-               "the frame header must have no padding");
+static_assert(sizeof(struct link_header) == LINK_HEADER_BYTES,
+              "the frame header must have no padding");
 
 #define LINK_BODY_OFFSET 8u /* Offset of the body in a frame. */
 #define LINK_BODY_MIN (LINK_HEADER_BYTES - LINK_BODY_OFFSET)

@@ -15,7 +15,6 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_TRANSPORT_PEER_CHECK_H
 #define PLUGINS_INTERNAL_CLUSTER_TRANSPORT_PEER_CHECK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -28,7 +28,7 @@ enum protocol {
 
 /* PROTOCOL_EPOCH() is the epoch of LoomCache's own commands in a version of the protocol. */
 #define PROTOCOL_EPOCH(version) ((uint8_t)((version) - PROTOCOL_1_0 + 1))
-_Static_assert(PROTOCOL_EPOCH(PROTOCOL_NEWEST) == EPOCH_OWN, "raise both numbers together");
+static_assert(PROTOCOL_EPOCH(PROTOCOL_NEWEST) == EPOCH_OWN, "raise both numbers together");
 
 /* protocol_newest() returns the newest version that this node offers. In a build with tests, the
  * variable LOOM_NEXT_PROTOCOL adds a version without features, so that the node can act as the next

@@ -170,7 +170,7 @@ static bool begins_copy(struct copy_watch *watch, const struct inotify_event *ev
 
 enum copy_change copy_watch_poll(struct copy_watch *watch, uint64_t now_ms)
 {
-    _Alignas(struct inotify_event) char events[8192];
+    alignas(struct inotify_event) char events[8192];
     bool began = false;
     ssize_t bytes;
 

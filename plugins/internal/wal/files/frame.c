@@ -8,10 +8,10 @@
 #include "core/base/mem.h"
 #include "plugins/internal/wal/files/load_memory.h"
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
-               "frames are stored in native byte order, which must be little-endian");
-_Static_assert(sizeof(struct frame_head) == FRAME_HEAD_BYTES,
-               "struct frame_head must have no padding");
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
+              "frames are stored in native byte order, which must be little-endian");
+static_assert(sizeof(struct frame_head) == FRAME_HEAD_BYTES,
+              "struct frame_head must have no padding");
 
 size_t frame_pack_scratch_bytes(struct loom_slice payload)
 {

@@ -27,8 +27,8 @@ struct raw {
     uint32_t zero;
     uint32_t crc;
 };
-_Static_assert(sizeof(struct raw) == SEGMENT_HEADER_BYTES,
-               "the segment header must have no padding");
+static_assert(sizeof(struct raw) == SEGMENT_HEADER_BYTES,
+              "the segment header must have no padding");
 
 void segment_name(char at[SEGMENT_NAME_BYTES], uint64_t number)
 {

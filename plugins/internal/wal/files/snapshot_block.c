@@ -11,7 +11,8 @@
 #include "plugins/common/pack.h"
 #include "plugins/internal/wal/files/snapshot_private.h"
 
-static const char head_mark[8] = "LOOMSNAP", foot_mark[8] = "LOOMSEND", block_mark[4] = "LBLK";
+[[gnu::nonstring]] static const char head_mark[8] = "LOOMSNAP", foot_mark[8] = "LOOMSEND",
+                                     block_mark[4] = "LBLK";
 
 uint32_t snapshot_head_encode(const struct snapshot_file *file, uint8_t ret[SNAPSHOT_HEAD_BYTES])
 {

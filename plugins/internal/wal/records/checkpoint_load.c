@@ -70,7 +70,7 @@ static int load_failed(const struct load *l, const struct loaded *one, uint64_t 
 /* The callers of object_load() have checked the memory for a record of ordinary density. */
 #define ORDINARY_GROWTH 8u
 
-static _Thread_local struct load_guard {
+static thread_local struct load_guard {
     const struct store *store;
     void *(*alloc)(struct loom_heap *heap, size_t bytes);
     uint64_t bytes, unchecked_bytes;

@@ -13,7 +13,7 @@
 #define SPARE_PARTS 32  /* This part of the process is kept free for the next records. */
 #define AHEAD_PARTS 512 /* Each round evicts this part of the limit more than it must. */
 
-_Thread_local struct load_eviction *load_eviction_current;
+thread_local struct load_eviction *load_eviction_current;
 
 struct load_excess {
     int64_t bytes, items;

@@ -24,7 +24,7 @@ struct load_eviction {
 };
 
 /* This is the recovery that the thread takes part in, or NULL if the thread must not evict. */
-extern _Thread_local struct load_eviction *load_eviction_current;
+extern thread_local struct load_eviction *load_eviction_current;
 
 /* load_has_evicted() returns true if a missing key may have been evicted by the load. */
 static inline bool load_has_evicted(void)

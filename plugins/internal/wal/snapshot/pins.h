@@ -9,7 +9,6 @@
 #ifndef PLUGINS_INTERNAL_WAL_SNAPSHOT_PINS_H
 #define PLUGINS_INTERNAL_WAL_SNAPSHOT_PINS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define PINS_MAX 8

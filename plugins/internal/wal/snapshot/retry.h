@@ -8,7 +8,6 @@
 #ifndef PLUGINS_INTERNAL_WAL_SNAPSHOT_RETRY_H
 #define PLUGINS_INTERNAL_WAL_SNAPSHOT_RETRY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Delay after the first failure. It doubles with each further failure. */

@@ -6,7 +6,7 @@
 /* Further wakeups are sent at once. A small list is enough, because it matters on few cores. */
 #define COLLECTED_MAX 8u
 
-static _Thread_local struct collected {
+static thread_local struct collected {
     enum wakeup_target target;
     uint32_t n;
     struct wakeup {

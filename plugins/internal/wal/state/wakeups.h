@@ -9,8 +9,6 @@
 #ifndef PLUGINS_INTERNAL_WAL_STATE_WAKEUPS_H
 #define PLUGINS_INTERNAL_WAL_STATE_WAKEUPS_H
 
-#include <stdbool.h>
-
 enum wakeup_target { WAKEUP_NONE, WAKEUP_IO_THREAD, WAKEUP_CLUSTER_THREAD };
 
 /* wakeups_collect() makes wakeups_defer() accept this kind of wakeup until wakeups_send(). */

@@ -206,13 +206,12 @@ Test(log, threads_do_not_mix_lines_while_the_file_is_reopened)
 {
     static char *const names[] = {"t0", "t1", "t2"};
     pthread_t threads[3];
-    size_t n = 0;
 
     open_log(LOG_TEXT);
     for (int i = 0; i < 3; i++) cr_assert_eq(pthread_create(&threads[i], NULL, write_many, names[i]), 0);
     for (int i = 0; i < 50; i++) open_log(LOG_TEXT);
     for (int i = 0; i < 3; i++) pthread_join(threads[i], NULL);
     cr_assert_eq(n_lines(path), 1500u);
-    for (char *line = strtok(content, "\n"); line != NULL; line = strtok(NULL, "\n"), n++)
+    for (char *line = strtok(content, "\n"); line != NULL; line = strtok(NULL, "\n"))
         cr_assert(matches(line, "^[^ ]*Z INFO t[0-2]: line [0-9]+ of many$"), "%s", line);
 }

@@ -3,7 +3,6 @@
 #ifndef TESTS_UNIT_PLUGINS_STORAGE_CALLS_H
 #define TESTS_UNIT_PLUGINS_STORAGE_CALLS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define CALL_IS_SHORT (-1) /* instead of an errno: a read or write does half */

@@ -114,7 +114,7 @@ Test(file, try_get_makes_no_direct_read)
     backend_choose("file", 128 * MIB);
     t.direct = "true";
     cr_assert(backend_begin(false) == 0 && values_put(1, 4096) == 0);
-    static _Alignas(4096) char value[4096];
+    static alignas(4096) char value[4096];
     const struct loom_storage_io io = {sizeof io, .location = t.values[0].place, .value = value,
                                        .value_bytes = sizeof value};
 

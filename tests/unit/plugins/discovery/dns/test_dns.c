@@ -31,7 +31,7 @@ static void tear_down(void)
 
 TestSuite(discovery_dns, .init = set_up, .fini = tear_down, .timeout = 120);
 
-static _Thread_local time_t resolver_epoch_s;
+static thread_local time_t resolver_epoch_s;
 
 /* c-ares reads the monotonic clock itself. After start(), that clock advances only while the host waits. */
 int clock_gettime(clockid_t clock, struct timespec *ret)

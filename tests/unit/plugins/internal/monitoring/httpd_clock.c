@@ -8,7 +8,7 @@
 
 uint64_t uv_hrtime(void)
 {
-    static _Thread_local uint64_t now_ns, last_real_ns;
+    static thread_local uint64_t now_ns, last_real_ns;
     uint64_t step_ns = clock_monotonic_ns() - last_real_ns;
 
     last_real_ns += step_ns;

@@ -21,7 +21,7 @@ static void add_offer(struct offer offer)
         struct snapshot_group group;
     } all[8];
     const long long numbers[] = {offer.id, offer.first, offer.n_slots, offer.required};
-    __typeof__(*all) *one = &all[sources.n];
+    typeof(*all) *one = &all[sources.n];
 
     for (int i = 0; i < 4; i++) {
         one->numbers[i] = (redisReply){.type = REDIS_REPLY_INTEGER, .integer = numbers[i]};

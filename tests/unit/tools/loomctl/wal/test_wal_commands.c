@@ -47,7 +47,7 @@ static int open_log(const char *dir, uint64_t from, struct wal **ret, uint64_t *
                                           .segment_bytes = SEGMENT_BYTES,
                                           .retain_ms = 3600000,
                                           .retain_bytes = 1 << 30,
-                                          .node_uuid = "a node's uuid...",
+                                          .node_uuid = "a node's uuid..",
                                           .durable = durable,
                                           .fatal = fatal};
     const struct wal_recovery recovery = {.from = from, .each = take, .arg = ret_n};
@@ -90,7 +90,7 @@ static const char *make_log(void)
     }
     positions[N_FRAMES] = wal_position(log);
     wal_close(log);
-    const char *identity = "uuid 61206e6f6465277320757569642e2e2e\n"; /* This is "a node's uuid..." in hexadecimal. */
+    const char *identity = "uuid 61206e6f6465277320757569642e2e00\n"; /* This is "a node's uuid.." in hexadecimal. */
 
     cr_assert_eq(state_file_write(disk_real(), dir, STATE_FILE_NODE, slice_of_text(identity), NULL), 0);
     return dir;
@@ -103,7 +103,7 @@ static void make_snapshot(const char *dir, uint64_t sequence, uint64_t position)
     const struct snapshot_cut cut = {.sequence = sequence,
                                      .position = position,
                                      .timestamp_ms = 1,
-                                     .node_uuid = "a node's uuid...",
+                                     .node_uuid = "a node's uuid..",
                                      .n_groups = 1,
                                      .groups = &group};
     struct snapshot_writer *writer;

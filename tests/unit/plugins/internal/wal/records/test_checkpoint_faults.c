@@ -21,7 +21,7 @@ static bool checkpoint_failing(struct workload *w, uint64_t k, int *n_lost)
     store_image_take(w->store, &before);
     checkpoint_run_begin(&run, w->store);
     mem_fail_at(k);
-    for (uint32_t n = 0; rc == 1; n++) {
+    while (rc == 1) {
         for (int i = 0; i < 12; i++) workload_step(w);
         rc = checkpoint_run_step(&run, &w->random, 3000, 10000);
     }
