@@ -20,6 +20,7 @@
 /* A partition evicts at most 1/16 of its entries in one batch. A small one would otherwise lose its
  * newest entries while the others keep their oldest. */
 #define REBALANCE_PARTS 16
+#define DECLINED_ROUNDS 4 /* See may_decline in loomcache/eviction.h. */
 
 /* A write is large if it exceeds 1/8 of a partition's fair share of its pool. */
 #define LARGE_PARTS 8
@@ -29,7 +30,7 @@
 
 /* This is the quota that the open savepoints of this thread have returned to each pool. It is
  * negative if they have taken more. */
-static _Thread_local struct {
+static thread_local struct {
     uint32_t depth, pools;
     int64_t bytes[STORE_POOLS], items[STORE_POOLS];
 } deferred;
@@ -389,8 +390,8 @@ static bool can_free(const struct pool_part *part, const struct quota *q)
 
 struct pool_search {
     struct partition_set empty; /* The partitions that have given no victim. */
-    bool has_declined;          /* The policy of one of them has only keys in use. */
-    bool insists;               /* All partitions have been tried, so none may decline again. */
+    uint32_t n_declined;        /* The policies of this many of them have only keys in use. */
+    uint32_t n_rounds;          /* All partitions have been tried this many times. */
 };
 
 /* pick_part() returns the part in partitions [first, first + n) that should evict next, or NULL.
@@ -398,12 +399,12 @@ struct pool_search {
  *
  * After a large write, the partition with the most bytes holds the large value, and would lose all
  * its small entries, new and old. The one with the most entries has the oldest, so it is chosen. If
- * its policy declines, the small entries are in use, and earlier large values should go instead. */
+ * many policies decline, the small entries are in use, and earlier large values go instead. */
 static struct pool_part *pick_part(const struct pool *pool, uint32_t first, uint32_t n,
                                    bool by_bytes, struct pool_search *search, uint64_t now_ms,
                                    uint32_t *ret_n_victims)
 {
-    bool evenly = !search->has_declined && protected_keys_active(pool, now_ms);
+    bool evenly = search->n_declined <= n / 4 && protected_keys_active(pool, now_ms);
     struct pool_part *best = NULL;
     int64_t most = 0;
 
@@ -418,8 +419,8 @@ static struct pool_part *pick_part(const struct pool *pool, uint32_t first, uint
         most = has;
     }
     if (best == NULL) {
-        if (!search->has_declined) return NULL;
-        *search = (struct pool_search){.insists = true};
+        if (search->n_declined == 0) return NULL;
+        *search = (struct pool_search){.n_rounds = search->n_rounds + 1};
         return pick_part(pool, first, n, by_bytes, search, now_ms, ret_n_victims);
     }
     int64_t batch = LOAD_RELAXED(best->items.used) / REBALANCE_PARTS + 1;
@@ -432,9 +433,10 @@ static bool evict_for_pool(struct pool_part *part, struct pool_search *search, u
 {
     struct loom_evict_request request = {.struct_size = sizeof request, .items = 1};
 
-    request.may_decline = !search->insists && protected_keys_active(part->pool, now_ms);
+    request.may_decline =
+        search->n_rounds < DECLINED_ROUNDS && protected_keys_active(part->pool, now_ms);
     if (evict_one(part, &request)) return true;
-    search->has_declined |= request.reject;
+    search->n_declined += request.reject;
     partition_set_add(&search->empty, part->partition->index);
     return false;
 }

@@ -135,7 +135,7 @@ struct loom_evict_request {
 
     /* If true, the space is for a large value, and any partition can provide it. A policy that has
      * only keys in use may then set `reject` and return NULL, which rejects no key. If all
-     * partitions decline, the host asks again without this flag. */
+     * partitions decline four times, the host asks again without this flag. */
     bool may_decline;
 
     /* The bytes and the entries that must still be freed in this partition. */

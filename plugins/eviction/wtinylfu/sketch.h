@@ -11,10 +11,10 @@
 
 #include <loomcache/plugin.h>
 
-/* Initialize a sketch with zeros and set host. A key has no count until its block has been
- * allocated. */
 #define SKETCH_COUNT_MAX 15u
 
+/* Initialize a sketch with zeros and set host. A key has no count until its block has been
+ * allocated. */
 struct sketch {
     const struct loom_host *host;
     uint64_t **blocks;

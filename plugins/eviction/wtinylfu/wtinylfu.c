@@ -35,6 +35,10 @@
 /* A key of more than this many times the mean size moves the window's boundary further. A window
  * among tiny entries could otherwise never grow to hold large ones. */
 #define STEP_SIZE_RATIO 3
+/* A value is large or huge above these parts of the partition's fair share. */
+#define LARGE_PART 8
+#define HUGE_PART 2
+#define DECLINES_MIN 3 /* A huge value outlives this many requests to make space for others. */
 /* The window may exceed its size by a sixteenth, plus 16 entries or a quarter of the cache. */
 #define SLACK_PART 16
 #define SLACK_ENTRIES 16.0
@@ -67,6 +71,7 @@ struct wtinylfu {
     int64_t bytes[N_QUEUES];
     struct sketch sketch;
     uint32_t n_ties;
+    uint32_t n_declines; /* This counts from the last insertion. */
     /* True after a write that followed a miss. The next eviction may then grow the sketch by one
      * block. */
     bool may_grow;
@@ -204,17 +209,34 @@ static bool deserves_protection(const struct wtinylfu *w, const loom_entry *e)
     return history_of(e) == USED_EARLY && candidate != NULL && is_unread(candidate);
 }
 
+/* is_large() returns true if e takes more than this part of the partition's fair share. */
+static bool is_large(const struct wtinylfu *w, const loom_entry *e, uint32_t part)
+{
+    return (uint64_t)bytes_of(w, e) > w->queues.env->capacity_bytes / part;
+}
+
+/* A large value that has returned is in use, even if it never stayed long enough for a hit. */
+static bool has_returned(struct wtinylfu *w, loom_entry *e)
+{
+    return w->sketch.n_blocks > 0 && !is_unread(e) && rate(w, e).frequency > 1;
+}
+
+static bool outranks_large_write(struct wtinylfu *w, loom_entry *e)
+{
+    return history_of(e) == USED_EARLY || (is_large(w, e, LARGE_PART) && has_returned(w, e));
+}
+
 /* oldest_unused() returns the oldest entry outside the window that has had no hit lately, or NULL
  * if all entries are in the window. If it may decline, it also leaves the protected queue alone
  * while that is within its part of the partition's fair share. Each step of the scan corresponds to
- * an earlier hit, so the amortized cost is O(1). */
+ * an earlier hit or miss, so the amortized cost is O(1). */
 static loom_entry *oldest_unused(struct wtinylfu *w, uint32_t scan_max, bool may_decline)
 {
     struct queues *q = &w->queues;
     double size = may_decline ? (double)q->env->capacity_bytes : (double)total_size(w);
     int64_t protected_max = (int64_t)((WINDOW_SHARE_MAX - w->window.share) * size);
-    uint32_t n_min =
-        may_decline ? 0 : WINDOW_ENTRIES_MIN; /* A few large values fill a partition. */
+    /* A few large values fill a partition. */
+    uint32_t n_min = may_decline ? 0 : WINDOW_ENTRIES_MIN;
 
     for (uint32_t n = 0; n < scan_max; n++) {
         loom_entry *e;
@@ -229,6 +251,7 @@ static loom_entry *oldest_unused(struct wtinylfu *w, uint32_t scan_max, bool may
         if (e == NULL) return NULL;
         if (deserves_protection(w, e)) move_hit(w, PROTECTED, e);
         else if (demotes) move(w, PROBATION, e);
+        else if (may_decline && outranks_large_write(w, e)) move_hit(w, PROTECTED, e);
         else return e;
     }
     return queues_oldest(q, q->lists[PROBATION].n > 0 ? PROBATION : PROTECTED);
@@ -312,6 +335,17 @@ static loom_entry *claim(struct wtinylfu *w, loom_entry *e)
     return e;
 }
 
+/* decline() keeps all entries, except an unused one that is too large ever to leave the window. The
+ * declines measure its age in large writes. */
+static loom_entry *decline(struct wtinylfu *w, struct loom_evict_request *request)
+{
+    loom_entry *e = queues_oldest(&w->queues, WINDOW);
+
+    request->reject = ++w->n_declines <= DECLINES_MIN || e == NULL || !is_large(w, e, HUGE_PART) ||
+                      hits_of(e) > 0 || has_returned(w, e);
+    return request->reject ? NULL : claim(w, e);
+}
+
 static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct wtinylfu *w = self;
@@ -324,7 +358,7 @@ static loom_entry *evict(void *self, struct loom_evict_request *request)
     w->window.horizon = w->sketch.n_lines;
     struct rating victim = {.e = oldest_unused(w, is_swap ? SWAP_SCAN_MAX : SCAN_MAX, may_decline)};
 
-    if ((request->reject = victim.e == NULL && may_decline)) return NULL;
+    if (victim.e == NULL && may_decline) return decline(w, request);
     if (victim.e == NULL) return claim(w, queues_oldest(&w->queues, WINDOW));
     if (w->sketch.n_blocks > 0 && !is_unread(victim.e)) {
         victim = rate(w, victim.e);
@@ -379,6 +413,7 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
     double share = w->window.share;
 
     e->touch |= UNREAD;
+    w->n_declines = 0;
     if (w->misses[hash % MISSES_KEPT] == window_fingerprint(hash)) {
         w->misses[hash % MISSES_KEPT] = 0;
         missed_late(w, e, hash);

@@ -335,3 +335,30 @@ def test_keys_that_are_read_outlive_a_flood_of_large_values(start, mode):
             assert wire.ask("SET", f"page{i}", page) == "OK" and wire.ask("EXISTS", f"page{i}") == 1
         assert wire.ask("EXISTS", *(f"page{i}" for i in range(n_pages))) < n_pages / 2
         assert wire.ask("EXISTS", *keys) == len(keys)
+
+
+def write_and_read_small_keys(wire, prefix, n):
+    keys = [f"{prefix}{i}" for i in range(n)]
+    for at in range(0, n, 100):
+        assert wire.ask("MSET", *(word for key in keys[at:at + 100] for word in (key, b"v" * 500))) == "OK"
+    for at in range(0, n, 100):
+        assert None not in wire.ask("MGET", *keys[at:at + 100])
+    return keys
+
+
+def test_keys_that_are_read_outlive_values_larger_than_a_partition(scene):
+    with scene.node(storage__max_memory="16MiB", storage__partitions=16).wire() as wire:
+        keys = write_and_read_small_keys(wire, "read", 1000)
+        for i in range(30):
+            assert wire.ask("SET", f"page{i}", b"p" * 2_000_000) == "OK"
+            assert wire.ask("EXISTS", f"page{max(i - 1, 0)}") == 1
+        assert wire.ask("EXISTS", *keys) == len(keys)
+
+
+def test_large_values_in_use_displace_small_keys_that_were_once_read(scene):
+    with scene.node(storage__max_memory="16MiB", storage__partitions=16).wire() as wire:
+        write_and_read_small_keys(wire, "dead", 26_000)
+        for _ in range(10):
+            missed = [i for i in range(32) if wire.ask("STRLEN", f"page{i}") == 0
+                      and wire.ask("SET", f"page{i}", b"p" * 250_000) == "OK"]
+        assert len(missed) <= 8, missed
