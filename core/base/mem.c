@@ -188,21 +188,25 @@ static inline bool take_bytes(enum mem_purpose purpose, size_t bytes, size_t siz
     return true;
 }
 
-/* jemalloc gives an allocation of four pages or more an additional page, to vary its alignment. */
+/* jemalloc gives an allocation of four pages or more an additional page, to vary its alignment. It
+ * is charged, and blob_trim() may give it up, only if the kernel has pages of the same size. On
+ * arm64, jemalloc's have 64 KiB, so a value's neighbour may begin where the padding would be. */
 static size_t padding_bytes;
-static bool uses_jemalloc;
+static bool uses_jemalloc, jemalloc_pads;
 
 static __attribute__((constructor)) void examine_allocator(void)
 {
     Dl_info used, linked;
-    bool pads = false;
+    size_t page = 0;
 
     /* A preloaded allocator or sanitizer replaces malloc(), but not jemalloc's own functions. */
     uses_jemalloc = dladdr(dlsym(RTLD_DEFAULT, "malloc"), &used) &&
                     dladdr(dlsym(RTLD_DEFAULT, "mallocx"), &linked) &&
                     used.dli_fbase == linked.dli_fbase;
-    if (uses_jemalloc) mallctl("opt.cache_oblivious", &pads, &(size_t){sizeof pads}, NULL, 0);
-    padding_bytes = pads ? (size_t)getpagesize() : 0;
+    if (!uses_jemalloc) return;
+    mallctl("opt.cache_oblivious", &jemalloc_pads, &(size_t){sizeof jemalloc_pads}, NULL, 0);
+    mallctl("arenas.page", &page, &(size_t){sizeof page}, NULL, 0);
+    padding_bytes = jemalloc_pads && page == (size_t)getpagesize() ? page : 0;
 }
 
 static inline size_t with_padding(size_t bytes)
@@ -386,7 +390,7 @@ bool mem_measure_waste(struct mem_waste *ret)
         !read_statistic("stats.arenas." ALL_ARENAS ".large.nmalloc", &n_large) ||
         !read_statistic("stats.arenas." ALL_ARENAS ".large.ndalloc", &n_large_freed))
         return false;
-    allocated += (n_large - n_large_freed) * padding_bytes;
+    allocated += jemalloc_pads ? (n_large - n_large_freed) * page : 0;
     *ret = (struct mem_waste){active > allocated ? active - allocated : 0, n_dirty * page};
     return true;
 }

@@ -3,6 +3,7 @@
 #include <pthread.h>
 #include <string.h>
 
+#include "core/base/blob.h"
 #include "core/base/mem.h"
 
 Test(mem, counts_by_purpose)
@@ -89,4 +90,22 @@ Test(mem, large_values_of_all_threads_share_an_arena_and_begin_at_a_page)
         }
         mem_free(MEM_BLOB, at);
     }
+}
+
+/* On arm64, jemalloc has pages of 64 KiB, so these values lie side by side without padding. */
+Test(mem, trimming_a_value_leaves_its_neighbours_intact)
+{
+    static char expected[300000];
+    struct blob *blobs[16];
+
+    memset(expected, 'v', sizeof expected);
+    for (size_t bytes = 20000; bytes <= sizeof expected; bytes += bytes / 8) {
+        for (int i = 0; i < 16; i++) memcpy(blob_data(blobs[i] = blob_new(bytes)), expected, bytes);
+        for (int i = 0; i < 16; i++) blob_trim(blobs[i]);
+        for (int i = 0; i < 16; i++) {
+            cr_assert(blobs[i]->bytes == bytes && memcmp(blob_data(blobs[i]), expected, bytes) == 0, "%zu B", bytes);
+            blob_drop(blobs[i]);
+        }
+    }
+    cr_assert_eq(mem_used(MEM_BLOB), 0);
 }
