@@ -391,7 +391,7 @@ bool mem_measure_waste(struct mem_waste *ret)
         !read_statistic("stats.arenas." ALL_ARENAS ".large.ndalloc", &n_large_freed))
         return false;
     allocated += jemalloc_pads ? (n_large - n_large_freed) * page : 0;
-    *ret = (struct mem_waste){active > allocated ? active - allocated : 0, n_dirty * page};
+    *ret = (struct mem_waste){active > allocated ? active - allocated : 0, n_dirty * page, page};
     return true;
 }
 

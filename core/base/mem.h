@@ -78,6 +78,7 @@ const char *mem_purpose_name(enum mem_purpose purpose);
 struct mem_waste {
     uint64_t sparse_bytes; /* Free space in pages that also hold allocations. */
     uint64_t dirty_bytes;  /* Free pages that are still resident. */
+    uint64_t page_bytes;   /* The allocator's page size, which may exceed the kernel's. */
 };
 /* mem_measure_waste() takes tens of microseconds. It returns false if the allocator is not
  * jemalloc, and the waste is therefore unknown. */

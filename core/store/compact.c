@@ -14,6 +14,7 @@
  * in the free pages of the heap. */
 #define ARENA_SLACK_BYTES (4u << 20)
 #define SPARSE_SLACK_BYTES (2u << 20)
+#define SPARSE_SLACK_PAGES 128 /* Each size class has a slab that is not full. */
 #define DIRTY_SLACK_BYTES (4u << 20)
 #define WASTE_PARTS 40 /* A full node tolerates this part of its data as waste (sizing.h). */
 
@@ -135,10 +136,12 @@ void *compact_allocation(struct partition *p, void *at, size_t bytes, int64_t *b
 
 /* needs_heap_pass() is called while no pass is running. Waste that compaction cannot remove, such
  * as that between connection buffers, must not cause one pass after another. */
-static bool needs_heap_pass(struct store *store, uint64_t sparse, uint64_t now_ms)
+static bool needs_heap_pass(struct store *store, const struct mem_waste *waste, uint64_t now_ms)
 {
     struct store_compaction *c = &store->compaction;
-    uint64_t tolerated = compact_tolerated_bytes(store, mem_used(MEM_BLOB), SPARSE_SLACK_BYTES);
+    uint64_t slack = MAX(SPARSE_SLACK_BYTES, SPARSE_SLACK_PAGES * waste->page_bytes);
+    uint64_t tolerated = compact_tolerated_bytes(store, mem_used(MEM_BLOB), slack);
+    uint64_t sparse = waste->sparse_bytes;
     bool was_fruitless = LOAD_RELAXED(c->heap_moved_bytes) < c->pass_sparse_bytes / 256;
 
     if (LOAD_RELAXED(store->compact) == STORE_COMPACT_EAGER) return true;
@@ -199,7 +202,7 @@ static void check_heap(struct store *store, uint64_t now_ms)
     if (waste.sparse_bytes < c->lasting_bytes || (c->awaits_result && !is_in_pass))
         STORE_RELAXED(c->lasting_bytes, waste.sparse_bytes);
     c->awaits_result &= is_in_pass;
-    if (!is_in_pass && needs_heap_pass(store, waste.sparse_bytes, now_ms)) begin_heap_pass(store);
+    if (!is_in_pass && needs_heap_pass(store, &waste, now_ms)) begin_heap_pass(store);
     __atomic_store_n(&c->is_checking, false, __ATOMIC_RELEASE);
 }
 

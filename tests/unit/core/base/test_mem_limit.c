@@ -45,7 +45,7 @@ Test(mem_limit, only_data_makes_the_process_full)
         mem_charge(purpose, -32 * MIB);
     }
     /* A charge without pages hides the unaccounted memory, which then becomes available. */
-    mem_charge(MEM_ENTRY, 6 * MIB);
+    mem_charge(MEM_ENTRY, (int64_t)mem_limit_get().unaccounted_bytes + 6 * MIB);
     for (int i = 0; i < 2; i++) mem_limit_set(mem_limit_get().limit_bytes, 8 * MIB);
     mem_charge(MEM_ENTRY, mem_available_bytes() - 9 * MIB);
     cr_assert(!mem_is_short());
@@ -63,6 +63,8 @@ Test(mem_limit, small_allocations_of_connections_stay_out_of_the_reserve)
 
 Test(mem_limit, growing_buffer_leaves_memory_for_other_clients)
 {
+    mem_charge(MEM_OTHER, 256 * MIB); /* This hides the memory of an emulator. */
+    leave_16_mib();
     void *at = mem_alloc(MEM_BUFFER, MIB), *grown = at;
 
     for (size_t bytes = MIB; grown != NULL; bytes += MIB / 4) {

@@ -32,8 +32,9 @@ static void ask_each(const char *format, int n)
 /* leave_available() limits the process so that about `bytes` are available, and lets allocations be refused. */
 static void leave_available(int64_t bytes)
 {
-    mem_charge(MEM_OTHER, 1ll << 39); /* The unaccounted memory is 0 from now on. */
-    mem_limit_set(mem_total_used() + (uint64_t)bytes, 0);
+    mem_charge(MEM_OTHER, 1ll << 39); /* From now on, only the allocator's sparse pages are unaccounted. */
+    for (int i = 0; i < 2; i++) mem_limit_set(0, 0); /* They count once they have been measured twice. */
+    mem_limit_set(mem_total_used() + mem_limit_get().unaccounted_bytes + (uint64_t)bytes, 0);
     mem_set_refusable(true);
 }
 

@@ -147,6 +147,11 @@ Test(waiter, a_client_waits_once_for_a_repeated_key)
     }
 }
 
+static void assert_quick_since(uint64_t start_ns)
+{
+    cr_assert_lt(clock_thread_ns() - start_ns, (getenv("LOOM_EMULATED") != NULL ? 8 : 1) * UINT64_C(1000000000));
+}
+
 /* A search through the queue would take 10^9 steps. */
 Test(waiter, leaving_does_not_search_the_queue)
 {
@@ -154,7 +159,7 @@ Test(waiter, leaving_does_not_search_the_queue)
     uint64_t start_ns = clock_thread_ns();
 
     for (int i = 0; i < 500000; i++) proxy_remove(&key, TICKET(2, 1000));
-    cr_assert_lt(clock_thread_ns() - start_ns, 1000000000);
+    assert_quick_since(start_ns);
     cr_assert_eq(key.partition->waiting.n_proxies, 1999);
 }
 
@@ -172,7 +177,7 @@ Test(waiter, repeated_writes_do_not_walk_the_queues)
     uint64_t start_ns = clock_thread_ns();
 
     for (int i = 0; i < 100000; i++) change();
-    cr_assert_lt(clock_thread_ns() - start_ns, 1000000000);
+    assert_quick_since(start_ns);
     cr_assert(n_wakes[0] == 0 && n_wakes[1] == 1);
     waiter_listen(&all[1]);
     change();

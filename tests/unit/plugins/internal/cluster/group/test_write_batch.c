@@ -514,6 +514,7 @@ Test(write_batch, a_follower_frees_the_cached_parts_that_it_has_copied)
 static void leave_available(uint64_t bytes)
 {
     mem_charge(MEM_OTHER, INT64_C(1) << 36);
+    for (int i = 0; i < 2; i++) mem_limit_set(0, 0); /* Unaccounted memory counts once it has been measured twice. */
     mem_limit_set(mem_total_used() + mem_limit_get().unaccounted_bytes + bytes + (8u << 20), 8u << 20);
 }
 
