@@ -113,7 +113,7 @@ struct loom_eviction_env {
     uint64_t (*memory_usage)(const struct loom_host *host, const loom_entry *e);
 
     /* prefetch() returns the same as hash(), and also prefetches the part of the key index that an
-     * eviction of e would read. A policy that knows its next victim saves a cache miss with it. */
+     * eviction of e would read. A policy that knows its next victim thus avoids a CPU stall. */
     uint64_t (*prefetch)(const struct loom_host *host, const loom_entry *e);
     /* --- 1.0 --- */
 };
@@ -133,9 +133,10 @@ struct loom_evict_request {
      * reason LOOM_REMOVAL_DELETED. */
     bool reject;
 
-    /* If true, the space is for a large value, and any partition can provide it. A policy that has
-     * only keys in use may then set `reject` and return NULL, which rejects no key. If all
-     * partitions decline four times, the host asks again without this flag. */
+    /* If true, the space is for a large value, and any partition can provide it. A policy whose
+     * keys are all in use may then decline: it sets `reject` and returns NULL. The write is not
+     * rejected, because the host asks another partition. If all partitions decline four times, the
+     * host asks again without this flag. */
     bool may_decline;
 
     /* The bytes and the entries that must still be freed in this partition. */

@@ -26,6 +26,7 @@ ARGUMENTS = {"valkey-1t": ["--maxmemory-policy", "allkeys-lfu"]}
 CACHED_SHARE = .1  # The values are so large that this share of a trace's distinct keys would fill the memory.
 MEAN_PER_MEDIAN = 15 / 4 / math.log(16)  # The sizes are log-uniform between 1/4 and 4 times their median.
 MEDIAN_BYTES_MAX, REQUESTED_BYTES_MAX = 64000, 10 ** 10  # These bound the time for a trace with few keys.
+DISTINCT_KEYS_MIN = 400  # Fewer keys of the largest median size would fit into LIMIT_MIB.
 
 Trace = collections.namedtuple("Trace", "name keys median_bytes n_items")
 
@@ -82,9 +83,12 @@ def read(path, memory_mib):
         raise SystemExit(f"bench: cannot read the trace {path}: {error}") from None
     trace = sized(name_of(path), keys, memory_mib)
     n_distinct = len(set(trace.keys))
-    if n_distinct * trace.median_bytes * MEAN_PER_MEDIAN < memory_mib << 20 or n_distinct > .95 * len(trace.keys):
-        raise SystemExit(f"bench: {path} has {len(trace.keys)} requests for {n_distinct} keys. Expected enough keys to "
-                         "fill the cache, some of which repeat. The key must be the first column of each line")
+    if n_distinct < DISTINCT_KEYS_MIN:
+        raise SystemExit(f"bench: too few distinct keys in {path}: {n_distinct}. At least {DISTINCT_KEYS_MIN} are "
+                         "needed to fill the cache")
+    if n_distinct > .95 * len(trace.keys):
+        raise SystemExit(f"bench: too few repeated keys in {path}: {len(trace.keys)} requests have {n_distinct} "
+                         "different keys. The key must be the first column of each line")
     return trace
 
 

@@ -98,7 +98,7 @@ def without_targets(text):
     """Removes the columns with the project's goals from all tables. They matter only to its developers."""
     def shorten(found):
         head, _, *rows = ([cell.strip() for cell in line[1:-1].split("|")] for line in found[0].splitlines())
-        kept = [i for i, title in enumerate(head) if title not in ("target", "aim", "met")]
+        kept = [i for i, title in enumerate(head) if title not in ("target", "met")]
         return table([head[i] for i in kept], [[row[i] for i in kept] for row in rows])[:-1]
     return re.sub(r"(?:^\|.*\n)+", shorten, text, flags=re.M)
 

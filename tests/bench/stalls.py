@@ -220,8 +220,8 @@ def stalls(bench):
     durable.close_disk(bench)
     highest = [row for _, row in sorted(rows, key=lambda each: -each[0])[:ROWS_MAX]]
     n_met = sum(ratio <= TARGET for ratio, _ in rows)
-    refused = uncompared and "Valkey refuses {} cases. Their longest stall is {:.0f} ms, for {}.\n\n".format(
-        len(uncompared), *max(uncompared))
+    refused = uncompared and ("Valkey does not support {} cases. LoomCache's longest stall among them is {:.0f} ms, "
+                              "for {}.\n\n").format(len(uncompared), *max(uncompared))
     return (f"{refused or ''}Of the {len(rows)} cases that stall a server, {n_met} have a ratio of at most {TARGET}. "
             "These have the highest ratios. The stalls are in ms, as LoomCache/Valkey:\n\n"
             + table(["case", "elements", "in memory", "with a WAL", "higher ratio", "target", "met"], highest))

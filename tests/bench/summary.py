@@ -20,7 +20,7 @@ from measure import fill, paced_rounds, ratios, rounds_of
 from report import at_least, at_most, median, table
 from servers import Server
 
-HEAD = ["case", "unit", "loomcache", "peer", "peer's figure", "ratio", "range", "aim", "met"]
+HEAD = ["case", "unit", "loomcache", "peer", "peer's figure", "ratio", "range", "target", "met"]
 UNITS = {"cpu": ("CPU µs", 2), "rps": ("ops/s", 0), "p99": ("p99 µs", 0)}  # field: (name, decimal places)
 ROUNDS_MIN = 5
 # The duration of a round, in multiples of --seconds.

@@ -51,7 +51,8 @@ struct loom_requests {
 
     /* This is 0 when parse() is called. Before it returns 0, parse() may store the number of bytes
      * that the request still lacks. The host may then wait for all of them, and receive a large
-     * request into a buffer that can become the stored value. */
+     * request into a buffer that can become the stored value. A number that is too high makes the
+     * host wait for bytes that never arrive. */
     uint64_t missing_bytes;
     /* --- 1.0 --- */
 };
