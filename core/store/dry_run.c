@@ -201,18 +201,12 @@ uint64_t dry_run_value_max(const struct store_key *key)
     return (uint64_t)(left > max / 2 ? left : max / 2);
 }
 
-static int refuse_value(const struct store_key *key)
-{
-    METRIC_ADD(key->partition->stats.oom, 1);
-    METRIC_ADD(key->partition->part_of[key->key.db]->oom, 1);
-    return LOOM_E_NOSPACE;
-}
-
 int dry_run_reserve(const struct store_key *key, const loom_entry *e, uint64_t bytes,
                     bool may_evict)
 {
     struct partition *p = key->partition;
-    const struct pool *pool = pool_of_key(key);
+    struct pool_part *part = p->part_of[key->key.db];
+    const struct pool *pool = part->pool;
     bool fits = bytes <= dry_run_value_max(key) && bytes <= RESERVE_BYTES_MAX;
     int64_t grown = fits ? (int64_t)bytes - dry_run_charge(e) : 0;
 
@@ -222,7 +216,7 @@ int dry_run_reserve(const struct store_key *key, const loom_entry *e, uint64_t b
         if (grown > 0) dry_run_grow(key, e, (uint64_t)grown);
         return LOOM_E_CANCELLED;
     }
-    if (!fits) return refuse_value(key);
+    if (!fits) return quota_refuse(part);
     if (grown <= 0) return 0;
     bool is_large = (int64_t)bytes > LOAD_RELAXED(pool->large_bytes);
 
@@ -233,8 +227,8 @@ int dry_run_reserve(const struct store_key *key, const loom_entry *e, uint64_t b
     int64_t max_bytes = LOAD_RELAXED(pool->max_bytes), max_items = LOAD_RELAXED(pool->max_items);
 
     if (max_bytes != 0 && used.bytes + grown > max_bytes + LOAD_RELAXED(pool->grace_bytes))
-        return refuse_value(key);
-    return e == NULL && max_items != 0 && used.items >= max_items ? refuse_value(key) : 0;
+        return quota_refuse(part);
+    return e == NULL && max_items != 0 && used.items >= max_items ? quota_refuse(part) : 0;
 }
 
 int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_ms)

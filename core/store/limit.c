@@ -20,7 +20,6 @@
 /* A partition evicts at most 1/16 of its entries in one batch. A small one would otherwise lose its
  * newest entries while the others keep their oldest. */
 #define REBALANCE_PARTS 16
-#define DECLINED_ROUNDS 4 /* See may_decline in loomcache/eviction.h. */
 
 /* A write is large if it exceeds 1/8 of a partition's fair share of its pool. */
 #define LARGE_PARTS 8
@@ -220,7 +219,7 @@ bool quota_can_fit(const struct pool_part *part, int64_t bytes, enum quota_mode 
            ((part->partition->borrows | part->partition->ignores_limit) & part->pool->bit);
 }
 
-static int count_refusal(struct pool_part *part)
+int quota_refuse(struct pool_part *part)
 {
     METRIC_ADD(part->partition->stats.oom, 1);
     METRIC_ADD(part->oom, 1);
@@ -244,7 +243,10 @@ int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum
     if ((part->partition->borrows | part->partition->ignores_limit) & pool->bit)
         mode = QUOTA_BORROW;
     if (pool->index != POOL_SHARED) bytes += items * POOL_KEY_BYTES;
-    if (!quota_can_fit(part, bytes, mode)) return count_refusal(part);
+    if (!quota_can_fit(part, bytes, mode)) return quota_refuse(part);
+    if (bytes > LOAD_RELAXED(pool->large_bytes) / (LOOM_EVICTION_COUNTED_PART / LARGE_PARTS))
+        STORE_RELAXED(part->stamp, __atomic_add_fetch(&pool->written_bytes, (uint64_t)bytes / n,
+                                                      __ATOMIC_RELAXED));
     for (;;) {
         int64_t lack_bytes =
             max_bytes == 0 ? 0 : grow(pool, &part->bytes, &pool->free_bytes, max_bytes, bytes);
@@ -256,12 +258,13 @@ int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum
             lack_bytes = 0;
         }
         if (lack_bytes == 0 && lack_items == 0) return 0;
-        if (mode == QUOTA_EVICT && !pool_evicts(pool)) return count_refusal(part);
+        if (mode == QUOTA_EVICT && !pool_evicts(pool)) return quota_refuse(part);
         bool borrows = (lack_bytes > 0 && is_under_share(&part->bytes, bytes, max_bytes / n)) ||
                        (lack_items > 0 && is_under_share(&part->items, items, max_items / n));
 
         request->bytes = (uint64_t)lack_bytes;
         request->items = (uint64_t)lack_items;
+        request->may_decline = true;
         if (mode == QUOTA_EVICT && !borrows && !(dry_run_owed_pools & pool->bit) &&
             evict_one(part, request))
             continue;
@@ -271,31 +274,23 @@ int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum
     }
 }
 
-static void return_to_pool(const struct pool *pool, struct quota *q, int64_t *free, int64_t max,
-                           int64_t keep)
+static inline void return_to_pool(const struct pool *pool, struct quota *q, int64_t *free,
+                                  int64_t max, int64_t n_chunks_kept)
 {
-    int64_t slack = q->granted - (q->used > 0 ? q->used : 0);
+    int64_t slack = q->granted - MAX(q->used, 0);
 
-    if (max != 0 && (slack < 0 || slack > keep)) borrow(pool, q, free, -slack);
+    if (max != 0 && (slack < 0 || slack > n_chunks_kept * chunk_of(max, pool->store->n_partitions)))
+        borrow(pool, q, free, -slack);
 }
 
-void quota_release(struct pool_part *part)
+static inline void return_both(struct pool *pool, struct pool_part *part, int64_t n_kept)
 {
-    struct pool *pool = part->pool;
-    int64_t max_bytes = LOAD_RELAXED(pool->max_bytes), max_items = LOAD_RELAXED(pool->max_items);
-    uint32_t n = pool->store->n_partitions;
-
-    return_to_pool(pool, &part->bytes, &pool->free_bytes, max_bytes, 2 * chunk_of(max_bytes, n));
-    return_to_pool(pool, &part->items, &pool->free_items, max_items, 2 * chunk_of(max_items, n));
+    return_to_pool(pool, &part->bytes, &pool->free_bytes, LOAD_RELAXED(pool->max_bytes), n_kept);
+    return_to_pool(pool, &part->items, &pool->free_items, LOAD_RELAXED(pool->max_items), n_kept);
 }
 
-void quota_release_all(struct pool_part *part)
-{
-    struct pool *pool = part->pool;
-
-    return_to_pool(pool, &part->bytes, &pool->free_bytes, LOAD_RELAXED(pool->max_bytes), 0);
-    return_to_pool(pool, &part->items, &pool->free_items, LOAD_RELAXED(pool->max_items), 0);
-}
+void quota_release(struct pool_part *part) { return_both(part->pool, part, 2); }
+void quota_release_all(struct pool_part *part) { return_both(part->pool, part, 0); }
 
 static inline void use_quota(struct pool_part *part, int64_t bytes, int64_t items)
 {
@@ -375,7 +370,7 @@ int pool_refuse_write(const struct pool *pool)
     /* Any partition can count the refusal, so the write need not wait for a slow command. */
     while (i > 0 && pthread_mutex_trylock(&pool->store->partitions[i].lock) != 0) i--;
     if (i == 0) store_lock(&pool->store->partitions[0].lock);
-    count_refusal(pool_part_at(pool, i));
+    quota_refuse(pool_part_at(pool, i));
     pthread_mutex_unlock(&pool->store->partitions[i].lock);
     return LOOM_E_NOSPACE;
 }
@@ -391,7 +386,7 @@ static bool can_free(const struct pool_part *part, const struct quota *q)
 struct pool_search {
     struct partition_set empty; /* The partitions that have given no victim. */
     uint32_t n_declined;        /* The policies of this many of them have only keys in use. */
-    uint32_t n_rounds;          /* All partitions have been tried this many times. */
+    bool insists;               /* True once all have been asked, so that none may decline. */
 };
 
 /* pick_part() returns the part in partitions [first, first + n) that should evict next, or NULL.
@@ -414,13 +409,15 @@ static struct pool_part *pick_part(const struct pool *pool, uint32_t first, uint
         int64_t granted = LOAD_RELAXED(q->granted), used = LOAD_RELAXED(q->used);
         int64_t has = evenly ? LOAD_RELAXED(part->items.used) : MAX(granted, used);
 
-        if (has <= most || partition_set_has(&search->empty, i) || !can_free(part, q)) continue;
+        if (has < most || partition_set_has(&search->empty, i) || !can_free(part, q)) continue;
+        if (has == most && (!best || LOAD_RELAXED(part->stamp) >= LOAD_RELAXED(best->stamp)))
+            continue; /* With a few huge values in each, the one with the oldest is chosen. */
         best = part;
         most = has;
     }
     if (best == NULL) {
         if (search->n_declined == 0) return NULL;
-        *search = (struct pool_search){.n_rounds = search->n_rounds + 1};
+        *search = (struct pool_search){.insists = true};
         return pick_part(pool, first, n, by_bytes, search, now_ms, ret_n_victims);
     }
     int64_t batch = LOAD_RELAXED(best->items.used) / REBALANCE_PARTS + 1;
@@ -433,10 +430,10 @@ static bool evict_for_pool(struct pool_part *part, struct pool_search *search, u
 {
     struct loom_evict_request request = {.struct_size = sizeof request, .items = 1};
 
-    request.may_decline =
-        search->n_rounds < DECLINED_ROUNDS && protected_keys_active(part->pool, now_ms);
+    request.may_decline = !search->insists;
+    request.for_large_write = protected_keys_active(part->pool, now_ms);
     if (evict_one(part, &request)) return true;
-    search->n_declined += request.reject;
+    search->n_declined += request.declined;
     partition_set_add(&search->empty, part->partition->index);
     return false;
 }

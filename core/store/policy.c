@@ -132,7 +132,8 @@ static struct policy *policy_new(struct pool_part *part, const struct store_poli
                                       .sample = host_sample,
                                       .hash = host_hash,
                                       .memory_usage = host_charged,
-                                      .prefetch = host_prefetch}};
+                                      .prefetch = host_prefetch,
+                                      .written_bytes = &part->pool->written_bytes}};
     share_limits(policy);
     rc = plugin_instance_create(choice->plugin, choice->settings, choice->n_settings, &env,
                                 &policy->instance, error);
@@ -313,7 +314,8 @@ static loom_entry *request_victim(struct policy *policy, struct loom_evict_reque
     loom_entry *e;
 
     SLOW_POLICY_CALL(e = policy->ops.evict(policy->self, request));
-    request->reject &= (request->may_reject || request->may_decline) && e == NULL;
+    request->reject &= request->may_reject && e == NULL;
+    request->declined &= request->may_decline && e == NULL;
     if (e == NULL || (is_resident(policy->partition, e, ret_hash) && is_candidate(policy, e)))
         return e;
     count_fault(policy);
@@ -373,12 +375,12 @@ loom_entry *policy_victim(struct pool_part *part, struct loom_evict_request *req
     if ((LOAD_RELAXED(p->store->kept_dbs) != 0 && pool_part_kept(part, false) > 0) ||
         (part->evicts == EVICTS_EXPIRING && !policy->only_expiring))
         return search_on(policy, &e, 1) == 1 ? as_fallback(p, e, ret_hash, ret_is_fallback) : NULL;
-    if ((e = live_victim(policy, request, ret_hash)) != NULL || request->reject) return e;
+    if ((e = live_victim(policy, request, ret_hash)) != NULL || policy_refuses(request)) return e;
     /* If the new policy evicts only keys with a TTL, the former policy must not supply other
      * keys. */
     if (former != NULL && policy->only_expiring && !former->only_expiring) former = NULL;
-    if (former != NULL && ((e = live_victim(former, request, ret_hash)) != NULL || request->reject))
-        return e;
+    if (former != NULL) e = live_victim(former, request, ret_hash);
+    if (e != NULL || policy_refuses(request)) return e;
     e = sample_victim(policy);
     if (e == NULL && former != NULL) e = sample_victim(former);
     return e != NULL ? as_fallback(p, e, ret_hash, ret_is_fallback) : NULL;

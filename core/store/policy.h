@@ -153,9 +153,10 @@ bool policy_needs_reinsert(const struct partition *p, const loom_entry *e, uint6
 void policy_touch(struct partition *p, loom_entry *e, uint64_t hash);
 /* policy_victim() returns the next eviction victim, which is not claimed yet. *ret_is_fallback is
  * true if the policy returned none and the core sampled one, which the policy still tracks. The
- * function returns NULL if there is no victim or if the policy set request->refuse. */
+ * function returns NULL if there is no victim or if policy_refuses() is true. */
 loom_entry *policy_victim(struct pool_part *part, struct loom_evict_request *request,
                           uint64_t *ret_hash, bool *ret_is_fallback);
+static inline bool policy_refuses(struct loom_evict_request *r) { return r->reject || r->declined; }
 /* policy_clear() makes the policies of an empty partition forget their history. */
 void policy_clear(struct partition *p);
 /* policy_resize() passes changed memory and item limits to the part's policies. */

@@ -29,6 +29,7 @@ struct pool {
     int64_t max_bytes, max_items;     /* The limits, or 0 for unlimited. */
     int64_t grace_bytes, grace_items; /* The pool may exceed them by this much (restore.h). */
     int64_t large_bytes;              /* The size above which a write is large (dry_run.h). */
+    uint64_t written_bytes;           /* See struct loom_eviction_env. */
     /* The most recently chosen policy, as in struct store_policy. */
     const struct plugin *plugin;
     bool only_expiring;
@@ -94,7 +95,7 @@ bool pool_is_full(const struct pool *pool);
 bool pool_has_space(const struct pool *pool, int64_t bytes);
 /* pool_uses_tier() returns true if the storage tier currently keeps this pool within its limit. */
 bool pool_uses_tier(const struct pool *pool);
-/* pool_refuse_write() counts a write that lacked space, and returns LOOM_E_NOSPACE. */
+/* pool_refuse_write() is quota_refuse() for a caller that has locked no partition. */
 int pool_refuse_write(const struct pool *pool);
 
 /* pool_evict_from() evicts from partitions [first, first + n), largest first, until it has freed

@@ -106,6 +106,7 @@ struct pool_part {
     /* The part of bytes.used that eviction does not free, such as the index. */
     int64_t fixed_bytes;
     uint64_t n_expiring, evictions, oom;
+    uint64_t stamp; /* Relaxed atomic: pool->written_bytes after the last write that it counts. */
     int64_t table_bytes; /* The real size of the policy's tables and of the timers. */
     int64_t n_flushed;   /* The flushed entries that are not detached. `items` excludes them. */
     struct policy *next; /* The policy to switch to after the current swap. */

@@ -97,9 +97,11 @@ int64_t pools_free_bytes(const struct store *store);
  * cannot make the space. */
 int quota_acquire(struct pool_part *part, int64_t bytes, int64_t items, enum quota_mode mode);
 /* quota_acquire_for() is like quota_acquire(), but describes the write to the eviction policy in
- * *request. The policy sets request->refuse to decline the new entry. */
+ * *request. The policy sets request->reject to refuse the new entry. */
 int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum quota_mode mode,
                       struct loom_evict_request *request);
+/* quota_refuse() counts a write that lacked space, and returns LOOM_E_NOSPACE. */
+int quota_refuse(struct pool_part *part);
 /* quota_can_fit() returns false if an entry of this size can never be kept within the limit. */
 bool quota_can_fit(const struct pool_part *part, int64_t bytes, enum quota_mode mode);
 /* quota_account() records that a part has grown, or has shrunk if the amounts are negative.

@@ -295,7 +295,9 @@ int policy_kit_set(struct policy_kit *kit, uint64_t key, uint32_t value_bytes)
 {
     loom_entry *e = policy_kit_find(kit, key);
     if (e != NULL) return overwrite(kit, e, value_bytes);
-    int rc = make_space(kit, 1, class_of(entry_size(key, value_bytes)) * 8, NULL, policy_kit_hash(kit, key));
+    uint64_t bytes = class_of(entry_size(key, value_bytes)) * 8;
+    if (bytes > kit->capacity_bytes / LOOM_EVICTION_COUNTED_PART) kit->written_bytes += bytes;
+    int rc = make_space(kit, 1, bytes, NULL, policy_kit_hash(kit, key));
     if (rc < 0) return rc;
     kit->clock++;
     e = kit_entry_new(kit, key, value_bytes);

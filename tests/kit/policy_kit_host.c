@@ -235,6 +235,7 @@ struct policy_kit *policy_kit_open(const struct loom_eviction_ops *ops, const st
                                           .clock = &kit->clock,
                                           .n_items = &kit->n_items,
                                           .used_bytes = &kit->bytes,
+                                          .written_bytes = &kit->written_bytes,
                                           .capacity_bytes = setup->capacity_bytes,
                                           .capacity_items = setup->capacity_items,
                                           .sample = host_sample,

@@ -23,7 +23,7 @@ struct policy_kit {
     loom_ref free_list[POLICY_KIT_CLASSES];
     struct policy_kit_slot *table; /* Open-addressing table, at most half full. n_slots is a power of two. */
     size_t n_slots;
-    uint64_t n_items, n_claimed, bytes, random, now_ms;
+    uint64_t n_items, n_claimed, bytes, written_bytes, random, now_ms;
     uint32_t clock;
     uint64_t capacity_items, capacity_bytes;
 

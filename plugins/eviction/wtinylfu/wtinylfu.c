@@ -30,15 +30,16 @@
 /* A larger difference in size does not count. Otherwise no frequency could displace small entries
  * that are no longer used. */
 #define SIZE_RATIO_MAX 8u
-/* The window keeps this many entries if window_min allows it, even beside a huge new entry. */
-#define WINDOW_ENTRIES_MIN 4u
+#define STAMPS 8u             /* The age of this many of the newest entries is known. */
+#define SMALL_ENTRIES_KEPT 4u /* A small entry among this many newest ones stays at any age. */
 /* A key of more than this many times the mean size moves the window's boundary further. A window
  * among tiny entries could otherwise never grow to hold large ones. */
 #define STEP_SIZE_RATIO 3
 /* A value is large or huge above these parts of the partition's fair share. */
 #define LARGE_PART 8
 #define HUGE_PART 2
-#define DECLINES_MIN 3 /* A huge value outlives this many requests to make space for others. */
+/* A new large value stays until later ones have filled the window and this share of the cache. */
+#define AGE_SLACK 0.1
 /* The window may exceed its size by a sixteenth, plus 16 entries or a quarter of the cache. */
 #define SLACK_PART 16
 #define SLACK_ENTRIES 16.0
@@ -71,7 +72,10 @@ struct wtinylfu {
     int64_t bytes[N_QUEUES];
     struct sketch sketch;
     uint32_t n_ties;
-    uint32_t n_declines; /* This counts from the last insertion. */
+    /* These are the values of env->written_bytes at the last insertions, and at the last one that
+     * it has counted. */
+    uint64_t stamps[STAMPS], counted_stamp;
+    uint32_t n_inserts;
     /* True after a write that followed a miss. The next eviction may then grow the sketch by one
      * block. */
     bool may_grow;
@@ -125,21 +129,54 @@ static void move(struct wtinylfu *w, uint32_t to, loom_entry *e)
     queues_push(&w->queues, to, reassign(w, to, e));
 }
 
-/* window_overflow() returns the oldest entry of the window if the newer entries fill `share` of the
- * partition, and otherwise NULL. It keeps up to n_min entries. */
-static loom_entry *window_overflow(const struct wtinylfu *w, double share, uint32_t n_min)
+/* is_large() returns true if e takes more than this part of the partition's fair share. */
+static bool is_large(const struct wtinylfu *w, const loom_entry *e, uint32_t part)
+{
+    return (uint64_t)bytes_of(w, e) > w->queues.env->capacity_bytes / part;
+}
+
+/* window_excess() returns the size by which the window exceeds `share` of the partition. */
+static int64_t window_excess(const struct wtinylfu *w, double share)
+{
+    int64_t total = total_size(w);
+
+    return total - main_queue_size(w, PROBATION) - main_queue_size(w, PROTECTED) -
+           (int64_t)(share * (double)total);
+}
+
+static uint64_t stamp_now(const struct wtinylfu *w)
+{
+    return __atomic_load_n(w->queues.env->written_bytes, __ATOMIC_RELAXED);
+}
+
+/* is_older() returns true if the writes since a stamp would fill `share` of the whole cache. */
+static bool is_older(const struct wtinylfu *w, uint64_t stamp, double share)
+{
+    return (double)(stamp_now(w) - stamp) >= share * (double)w->queues.env->capacity_bytes;
+}
+
+/* is_still_new() judges e, the oldest entry of a window with up to STAMPS entries. One large value
+ * can fill a window, so e stays until window_min of the whole cache has been written. */
+static __attribute__((cold)) bool is_still_new(const struct wtinylfu *w, const loom_entry *e)
 {
     uint32_t n = w->queues.lists[WINDOW].n;
-    int64_t total = total_size(w);
-    int64_t excess = total - main_queue_size(w, PROBATION) - main_queue_size(w, PROTECTED) -
-                     (int64_t)(share * (double)total);
 
-    if (excess <= 0 || n == 0 ||
-        (n <= n_min && n <= w->window.min * (double)*w->queues.env->n_items))
-        return NULL;
+    if (counts_items(w)) return false;
+    if (n <= SMALL_ENTRIES_KEPT && !is_large(w, e, LOOM_EVICTION_COUNTED_PART)) return true;
+    return !is_older(w, w->stamps[(w->n_inserts - n) % STAMPS], w->window.min);
+}
+
+/* window_overflow() returns the oldest entry of the window if the newer entries fill `share` of the
+ * partition, and otherwise NULL. */
+static inline loom_entry *window_overflow(const struct wtinylfu *w, double share)
+{
+    uint32_t n = w->queues.lists[WINDOW].n;
+    int64_t excess = window_excess(w, share);
+
+    if (excess <= 0 || n == 0) return NULL;
     loom_entry *e = queues_oldest(&w->queues, WINDOW);
 
-    return size_of(w, e) <= excess ? e : NULL;
+    return size_of(w, e) > excess || (n <= STAMPS && is_still_new(w, e)) ? NULL : e;
 }
 
 /* ---- frequencies ----------------------------------------------------------------------------- */
@@ -209,12 +246,6 @@ static bool deserves_protection(const struct wtinylfu *w, const loom_entry *e)
     return history_of(e) == USED_EARLY && candidate != NULL && is_unread(candidate);
 }
 
-/* is_large() returns true if e takes more than this part of the partition's fair share. */
-static bool is_large(const struct wtinylfu *w, const loom_entry *e, uint32_t part)
-{
-    return (uint64_t)bytes_of(w, e) > w->queues.env->capacity_bytes / part;
-}
-
 /* A large value that has returned is in use, even if it never stayed long enough for a hit. */
 static bool has_returned(struct wtinylfu *w, loom_entry *e)
 {
@@ -226,23 +257,50 @@ static bool outranks_large_write(struct wtinylfu *w, loom_entry *e)
     return history_of(e) == USED_EARLY || (is_large(w, e, LARGE_PART) && has_returned(w, e));
 }
 
+/* window_spare() returns an entry that should leave the window before a key in use is evicted, or
+ * NULL. One large value fills a window, so it also leaves once the other partitions have received
+ * enough newer ones. A huge value in use stays, because the protected queue could not hold it. */
+static __attribute__((cold)) loom_entry *window_spare(struct wtinylfu *w, bool may_decline)
+{
+    loom_entry *e = queues_oldest(&w->queues, WINDOW);
+    double share = w->window.share;
+
+    if (e != NULL && may_decline && is_older(w, w->counted_stamp, share + AGE_SLACK) &&
+        window_excess(w, share) > 0 &&
+        !(is_large(w, e, HUGE_PART) && (hits_of(e) > 0 || has_returned(w, e))))
+        return e;
+    return window_overflow(w, share);
+}
+
+/* protected_size_max() returns the size above which the protected queue demotes. A partition that
+ * has just evicted a large value is smaller than its share, which must not cost it keys in use. */
+static int64_t protected_size_max(const struct wtinylfu *w, const struct loom_evict_request *r)
+{
+    const struct loom_eviction_env *env = w->queues.env;
+    int64_t size = total_size(w);
+
+    if (r->may_decline && !counts_items(w)) {
+        if (r->for_large_write) size = (int64_t)env->capacity_bytes;
+        else if (r->bytes > 0) size += MAX((int64_t)(env->capacity_bytes - *env->used_bytes), 0);
+    }
+    return (int64_t)((WINDOW_SHARE_MAX - w->window.share) * (double)size);
+}
+
 /* oldest_unused() returns the oldest entry outside the window that has had no hit lately, or NULL
  * if all entries are in the window. If it may decline, it also leaves the protected queue alone
- * while that is within its part of the partition's fair share. Each step of the scan corresponds to
- * an earlier hit or miss, so the amortized cost is O(1). */
-static loom_entry *oldest_unused(struct wtinylfu *w, uint32_t scan_max, bool may_decline)
+ * while that is within its size. Each step of the scan corresponds to an earlier hit or miss, so
+ * the amortized cost is O(1). */
+static loom_entry *oldest_unused(struct wtinylfu *w, const struct loom_evict_request *request,
+                                 uint32_t scan_max, bool may_decline)
 {
     struct queues *q = &w->queues;
-    double size = may_decline ? (double)q->env->capacity_bytes : (double)total_size(w);
-    int64_t protected_max = (int64_t)((WINDOW_SHARE_MAX - w->window.share) * size);
-    /* A few large values fill a partition. */
-    uint32_t n_min = may_decline ? 0 : WINDOW_ENTRIES_MIN;
+    int64_t protected_max = protected_size_max(w, request);
+    bool for_large_write = may_decline && request->for_large_write;
 
     for (uint32_t n = 0; n < scan_max; n++) {
         loom_entry *e;
 
-        /* Large values can make the window overflow faster than its small entries leave it. */
-        if (q->lists[PROBATION].n == 0 && (e = window_overflow(w, w->window.share, n_min)) != NULL)
+        if (q->lists[PROBATION].n == 0 && (e = window_spare(w, may_decline)) != NULL)
             move(w, PROBATION, e);
         bool demotes = main_queue_size(w, PROTECTED) > protected_max ||
                        (q->lists[PROBATION].n == 0 && !may_decline);
@@ -251,7 +309,7 @@ static loom_entry *oldest_unused(struct wtinylfu *w, uint32_t scan_max, bool may
         if (e == NULL) return NULL;
         if (deserves_protection(w, e)) move_hit(w, PROTECTED, e);
         else if (demotes) move(w, PROBATION, e);
-        else if (may_decline && outranks_large_write(w, e)) move_hit(w, PROTECTED, e);
+        else if (for_large_write && outranks_large_write(w, e)) move_hit(w, PROTECTED, e);
         else return e;
     }
     return queues_oldest(q, q->lists[PROBATION].n > 0 ? PROBATION : PROTECTED);
@@ -335,17 +393,6 @@ static loom_entry *claim(struct wtinylfu *w, loom_entry *e)
     return e;
 }
 
-/* decline() keeps all entries, except an unused one that is too large ever to leave the window. The
- * declines measure its age in large writes. */
-static loom_entry *decline(struct wtinylfu *w, struct loom_evict_request *request)
-{
-    loom_entry *e = queues_oldest(&w->queues, WINDOW);
-
-    request->reject = ++w->n_declines <= DECLINES_MIN || e == NULL || !is_large(w, e, HUGE_PART) ||
-                      hits_of(e) > 0 || has_returned(w, e);
-    return request->reject ? NULL : claim(w, e);
-}
-
 static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct wtinylfu *w = self;
@@ -356,16 +403,17 @@ static loom_entry *evict(void *self, struct loom_evict_request *request)
     if (w->may_grow && !is_swap) sketch_fit(&w->sketch, *w->queues.env->n_items);
     w->may_grow = false;
     w->window.horizon = w->sketch.n_lines;
-    struct rating victim = {.e = oldest_unused(w, is_swap ? SWAP_SCAN_MAX : SCAN_MAX, may_decline)};
+    struct rating victim = {
+        .e = oldest_unused(w, request, is_swap ? SWAP_SCAN_MAX : SCAN_MAX, may_decline)};
 
-    if (victim.e == NULL && may_decline) return decline(w, request);
+    if ((request->declined = victim.e == NULL && may_decline)) return NULL;
     if (victim.e == NULL) return claim(w, queues_oldest(&w->queues, WINDOW));
     if (w->sketch.n_blocks > 0 && !is_unread(victim.e)) {
         victim = rate(w, victim.e);
         if (queues_of(victim.e) == PROBATION) compare_rivals(w, &victim);
     }
     for (int n = 0; n < MOVES_MAX; n++) {
-        if ((e = window_overflow(w, w->window.share, WINDOW_ENTRIES_MIN)) == NULL) break;
+        if ((e = window_overflow(w, w->window.share)) == NULL) break;
         if (!admit(w, e, &victim)) return claim(w, e);
     }
     if (victim.size != 0) window_remember(&w->window, WINDOW_DISPLACED, victim.hash);
@@ -411,16 +459,19 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
     struct wtinylfu *w = self;
     double share = w->window.share;
+    int64_t bytes = bytes_of(w, e);
 
     e->touch |= UNREAD;
-    w->n_declines = 0;
+    w->stamps[w->n_inserts++ % STAMPS] = stamp_now(w);
+    if ((uint64_t)bytes > w->queues.env->capacity_bytes / LOOM_EVICTION_COUNTED_PART)
+        w->counted_stamp = stamp_now(w);
     if (w->misses[hash % MISSES_KEPT] == window_fingerprint(hash)) {
         w->misses[hash % MISSES_KEPT] = 0;
         missed_late(w, e, hash);
     } else {
         window_note_write(&w->window, *w->queues.env->n_items);
     }
-    w->bytes[WINDOW] += bytes_of(w, e);
+    w->bytes[WINDOW] += bytes;
     queues_push(&w->queues, WINDOW, e);
     /* Many inserts evict nothing, because values differ in size or because another partition has
      * evicted. Without slack they would move entries to probation without the frequency test. */
@@ -429,8 +480,7 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
 
         share += share / SLACK_PART + (slack < SLACK_MAX ? slack : SLACK_MAX);
     }
-    for (int n = 0; n < MOVES_MAX && (e = window_overflow(w, share, WINDOW_ENTRIES_MIN)) != NULL;
-         n++)
+    for (int n = 0; n < MOVES_MAX && (e = window_overflow(w, share)) != NULL; n++)
         move(w, PROBATION, e);
 }
 

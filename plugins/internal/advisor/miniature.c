@@ -204,6 +204,7 @@ void miniature_insert(struct miniature *m, struct ghost_key *key, const struct a
     memcpy(entry->fields, event->key, ADVISOR_KEY_BYTES);
     store_expiry(m, entry, expires_ms);
     m->used_bytes += bytes;
+    if (bytes > m->env.capacity_bytes / LOOM_EVICTION_COUNTED_PART) m->written_bytes += bytes;
     m->n_entries++;
     m->clock++;
     track(m, entry);
@@ -328,6 +329,7 @@ static int open_policy(struct miniature *m, const struct store_policy *policy, s
                                         .clock = &m->clock,
                                         .n_items = &m->n_tracked,
                                         .used_bytes = &m->used_bytes,
+                                        .written_bytes = &m->written_bytes,
                                         .capacity_bytes = m->env.capacity_bytes,
                                         .capacity_items = m->env.capacity_items,
                                         .sample = draw_entries,

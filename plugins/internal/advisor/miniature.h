@@ -31,8 +31,9 @@ struct miniature {
     uint32_t clock;
     uint32_t *tracked, tracked_capacity; /* The entries that the policy manages. */
     uint64_t n_tracked, n_entries;
-    uint64_t used_bytes;  /* The entries, their share of an index, and policy_bytes. */
-    int64_t policy_bytes; /* The memory that the policy has allocated. */
+    uint64_t written_bytes; /* See struct loom_eviction_env. */
+    uint64_t used_bytes;    /* The entries, their share of an index, and policy_bytes. */
+    int64_t policy_bytes;   /* The memory that the policy has allocated. */
     struct loom_eviction_env env;
 };
 

@@ -154,8 +154,11 @@ static void apply_write(struct simulation *s, struct ghost_key *key,
             key->written_mask |= 1u << m->index;
             miniature_insert(m, key, event, event->expires_ms);
         } else if (!key->awaits_fill) {
+            /* EXPIRE is no hit if it sets a key's first TTL. */
+            bool is_hit = event->expires_ms == 0 || loom_entry_expires_ms(&entry->head) != 0;
+
             miniature_set_expiry(m, entry, event->expires_ms);
-            miniature_touch(m, entry);
+            if (is_hit) miniature_touch(m, entry);
             miniature_set_size(m, entry, event->charged_bytes);
         }
     }

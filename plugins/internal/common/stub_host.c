@@ -93,6 +93,7 @@ int stub_host_start(const struct plugin_instance *instance)
                                                       .clock = &stub_clock,
                                                       .n_items = &stub_zero,
                                                       .used_bytes = &stub_zero,
+                                                      .written_bytes = &stub_zero,
                                                       .memory_usage = no_hash,
                                                       .prefetch = no_hash,
                                                       .sample = no_sample,

@@ -190,8 +190,8 @@ loom_entry *tier_next_victim(struct pool_part *part, struct loom_evict_request *
     bool lacks_items = tier_handles_limit(store) && store_max_items(store) != 0;
     loom_entry *e = lacks_items || tier_has_surplus(store) ? cold_victim(p) : NULL;
 
-    if (e == NULL &&
-        ((e = policy_victim(part, request, ret_hash, ret_is_fallback)) != NULL || request->reject))
+    if (e == NULL && ((e = policy_victim(part, request, ret_hash, ret_is_fallback)) != NULL ||
+                      policy_refuses(request)))
         return e;
     if (e == NULL && (!tier_is_pressed(store) || (e = cold_victim(p)) == NULL)) return NULL;
     *ret_hash = entry_hash(p, e);

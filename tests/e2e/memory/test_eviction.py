@@ -362,3 +362,64 @@ def test_large_values_in_use_displace_small_keys_that_were_once_read(scene):
             missed = [i for i in range(32) if wire.ask("STRLEN", f"page{i}") == 0
                       and wire.ask("SET", f"page{i}", b"p" * 250_000) == "OK"]
         assert len(missed) <= 8, missed
+
+
+@in_every_mode(storage__max_memory="4MiB")
+def test_setting_a_ttl_does_not_make_a_new_key_look_used(start, mode):
+    with start().wire() as wire:
+        keys = write_and_read_small_keys(wire, "read", 1000)
+        for at in range(0, 8000 * (3 if mode.name in ("sharded", "cache_mode") else 1), 50):
+            wire.send(b"".join(command("HSET", f"new{i}", "field", b"v" * 1000) + command("EXPIRE", f"new{i}", 1000)
+                               for i in range(at, at + 50)))
+            assert {wire.reply() for _ in range(100)} == {1}
+        assert wire.ask("EXISTS", "new0") == 0 and wire.ask("EXISTS", *keys) == len(keys)
+
+
+@pytest.mark.parametrize("sizes", [[110_000], [250_000, 110_000], [600_000, 30_000, 1000]], ids=str)
+def test_keys_that_are_read_outlive_values_that_fill_a_window(scene, sizes):
+    """The keys take half of the memory. A value of 110 kB is just too small for all partitions to make space for it."""
+    with scene.node(storage__max_memory="16MiB", storage__partitions=16).wire() as wire:
+        keys = write_and_read_small_keys(wire, "read", 15_000)
+        for i in range(600):
+            assert wire.ask("SET", f"page{i}", b"p" * sizes[i % len(sizes)]) == "OK"
+        assert wire.ask("EXISTS", *keys) >= .99 * len(keys)
+
+
+@pytest.mark.parametrize("value_bytes", [250_000, 600_000])
+def test_a_new_large_value_outlives_older_ones_that_were_read(scene, value_bytes):
+    with scene.node(storage__max_memory="16MiB", storage__partitions=16).wire() as wire:
+        for i in range(200):
+            assert wire.ask("SET", f"page{i}", b"p" * value_bytes) == "OK"
+            assert wire.ask("STRLEN", f"page{max(i - 1, 0)}") == value_bytes, i
+
+
+def test_a_new_key_outlives_a_large_value_in_its_partition(scene):
+    """The key follows a miss, so it would lose against the keys in use as soon as it left the window."""
+    with scene.node(storage__max_memory="16MiB", storage__partitions=16).wire() as wire:
+        write_and_read_small_keys(wire, "read", 26_000)
+        for i in range(100):
+            assert wire.ask("GET", f"{{{i}}}new") is None and wire.ask("SET", f"{{{i}}}new", b"v" * 5000) == "OK"
+            for page in range(5):
+                assert wire.ask("SET", f"{{{i}}}page{page}", b"p" * 60_000) == "OK"
+            assert wire.ask("EXISTS", f"{{{i}}}new") == 1, i
+
+
+@pytest.mark.parametrize("policy", ["wtinylfu", "lru"])
+def test_values_larger_than_a_partition_do_not_stay_forever(scene, policy):
+    with scene.node(storage__max_memory="16MiB", storage__partitions=16, eviction__policy=policy).wire() as wire:
+        for i in range(60):
+            assert wire.ask("SET", f"page{i}", b"p" * 2_000_000) == "OK" and wire.ask("STRLEN", f"page{i}") > 0
+        assert wire.ask("EXISTS", *(f"page{i}" for i in range(30))) == 0
+
+
+@pytest.mark.parametrize("write", [("HINCRBY", "visits", 1), ("EXPIRE", 1000)], ids=lambda write: write[0])
+def test_a_key_that_is_only_written_again_and_again_is_in_use(scene, write):
+    keys = [f"session{i}" for i in range(50)]
+    with scene.node(storage__max_memory="4MiB").wire() as wire:
+        for key in keys:
+            assert wire.ask("HGETALL", key) == [] and wire.ask("HSET", key, "data", b"v" * 2000) == 1
+        for at in range(0, 8000, 100):
+            wire.send(b"".join(command(write[0], key, *write[1:]) for key in keys) + b"".join(
+                command("GET", f"row{i}") + command("SET", f"row{i}", b"v" * 1000) for i in range(at, at + 100)))
+            assert [wire.reply() for _ in range(250)][-1] == "OK"
+        assert [wire.ask("HSTRLEN", key, "data") for key in keys] == [2000] * 50

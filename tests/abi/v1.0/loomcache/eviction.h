@@ -76,6 +76,9 @@ enum loom_removal {
  * entry changes, the host removes the entry from the policy and inserts it again. */
 #define LOOM_HINT_BY_EXPIRY 2u
 
+/* env->written_bytes counts the writes that take more than this part of a partition's share. */
+#define LOOM_EVICTION_COUNTED_PART 64
+
 /* This struct gives a policy information about its partition. The functions take the `host` that
  * was passed to init(), and may be called from any callback of the policy.
  * Ownership: the host owns the struct, and keeps it valid and up to date until fini() returns. */
@@ -115,6 +118,11 @@ struct loom_eviction_env {
     /* prefetch() returns the same as hash(), and also prefetches the part of the key index that an
      * eviction of e would read. A policy that knows its next victim thus avoids a CPU stall. */
     uint64_t (*prefetch)(const struct loom_host *host, const loom_entry *e);
+
+    /* The bytes of the larger writes so far (see LOOM_EVICTION_COUNTED_PART), as an average over
+     * all partitions. One partition sees too few of them to tell the age of an entry among them.
+     * Other threads change the counter, so read it with a relaxed atomic load. */
+    const uint64_t *written_bytes;
     /* --- 1.0 --- */
 };
 
@@ -133,11 +141,12 @@ struct loom_evict_request {
      * reason LOOM_REMOVAL_DELETED. */
     bool reject;
 
-    /* If true, the space is for a large value, and any partition can provide it. A policy whose
-     * keys are all in use may then decline: it sets `reject` and returns NULL. The write is not
-     * rejected, because the host asks another partition. If all partitions decline four times, the
-     * host asks again without this flag. */
-    bool may_decline;
+    /* If may_decline is true, a policy that has only new keys and keys in use may set `declined`
+     * and return NULL. The host then takes the space from another partition. If all of them
+     * decline, it asks again without may_decline. */
+    bool may_decline, declined;
+    /* True if the space is for a large value, which is usually in another partition. */
+    bool for_large_write;
 
     /* The bytes and the entries that must still be freed in this partition. */
     uint64_t bytes, items;
@@ -183,7 +192,7 @@ struct loom_eviction_ops {
      * that is needed. If the policy has no evict(), nothing is evicted, and writes at the limit
      * fail with -OOM.
      * Returns: one of the policy's entries that is not claimed, or NULL. If the result is NULL and
-     * request->reject is not set, the host evicts a random entry and increments
+     * neither `reject` nor `declined` is set, the host evicts a random entry and increments
      * loomcache_evict_fallback_total.
      * Cost: examine at most a few thousand entries, because the partition's lock is held. */
     loom_entry *(*evict)(void *self, struct loom_evict_request *request);
