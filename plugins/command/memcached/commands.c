@@ -135,7 +135,7 @@ static inline bool mc_item_args(struct loom_call *c, struct mc_item *ret)
 static uint64_t mc_expiry_before(const struct mc_options *o, enum mc_option limit, bool is_new,
                                  uint64_t expires_ms)
 {
-    uint32_t end = o->given >> limit & 1 ? o->position[limit] : UINT32_MAX;
+    uint32_t end = limit < MC_N_OPTIONS && o->given >> limit & 1 ? o->position[limit] : UINT32_MAX;
     bool by_ttl = (o->given & BIT(TTL)) && o->position[MC_TTL] < end;
 
     if (is_new && o->position[MC_CREATE] < end &&

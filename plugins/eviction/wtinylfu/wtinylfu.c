@@ -31,7 +31,7 @@
  * that are no longer used. */
 #define SIZE_RATIO_MAX 8u
 #define STAMPS 8u             /* The age of this many of the newest entries is known. */
-#define SMALL_ENTRIES_KEPT 4u /* A small entry among this many newest ones stays at any age. */
+#define SMALL_ENTRIES_KEPT 4u /* A small entry among this many newest ones waits for a hit. */
 /* A key of more than this many times the mean size moves the window's boundary further. A window
  * among tiny entries could otherwise never grow to hold large ones. */
 #define STEP_SIZE_RATIO 3
@@ -83,6 +83,10 @@ struct wtinylfu {
     /* Fingerprints of recently missed keys. 0 marks an empty slot. */
     uint16_t misses[MISSES_KEPT];
 };
+
+static enum history history_of(const loom_entry *e) { return e->touch & HISTORY_MASK; }
+static uint32_t hits_of(const loom_entry *e) { return e->touch & LOOM_TOUCH_COUNT_MASK; }
+static bool is_unread(const loom_entry *e) { return history_of(e) == UNREAD && hits_of(e) == 0; }
 
 /* ---- sizes ----------------------------------------------------------------------------------- */
 
@@ -162,7 +166,8 @@ static __attribute__((cold)) bool is_still_new(const struct wtinylfu *w, const l
     uint32_t n = w->queues.lists[WINDOW].n;
 
     if (counts_items(w)) return false;
-    if (n <= SMALL_ENTRIES_KEPT && !is_large(w, e, LOOM_EVICTION_COUNTED_PART)) return true;
+    if (n <= SMALL_ENTRIES_KEPT && hits_of(e) == 0 && !is_large(w, e, LOOM_EVICTION_COUNTED_PART))
+        return true;
     return !is_older(w, w->stamps[(w->n_inserts - n) % STAMPS], w->window.min);
 }
 
@@ -180,10 +185,6 @@ static inline loom_entry *window_overflow(const struct wtinylfu *w, double share
 }
 
 /* ---- frequencies ----------------------------------------------------------------------------- */
-
-static enum history history_of(const loom_entry *e) { return e->touch & HISTORY_MASK; }
-static uint32_t hits_of(const loom_entry *e) { return e->touch & LOOM_TOUCH_COUNT_MASK; }
-static bool is_unread(const loom_entry *e) { return history_of(e) == UNREAD && hits_of(e) == 0; }
 
 static uint64_t hash_of(const struct wtinylfu *w, const loom_entry *e)
 {
