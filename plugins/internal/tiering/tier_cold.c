@@ -86,7 +86,7 @@ int64_t tier_headroom_bytes(const struct store *store)
     return bytes < HEADROOM_MAX_BYTES ? bytes : HEADROOM_MAX_BYTES;
 }
 
-static int64_t shortfall_bytes(const struct store *store)
+int64_t tier_shortfall_bytes(const struct store *store)
 {
     if (!tier_has_limit(store)) return INT64_MIN / 2;
     return tier_headroom_bytes(store) - LOAD_RELAXED(tier_of(store)->pool->free_bytes) -
@@ -148,7 +148,7 @@ static bool tier_has_surplus(const struct store *store)
     /* The space that is normally kept free is the grace of a restore. */
     if (store_restore_phase(store) != RESTORE_OFF) return false;
     return stored_excess_bytes(tier_of(store), 16) > 0 ||
-           (shortfall_bytes(store) > 0 && cold_excess_bytes(store) > 0);
+           (tier_shortfall_bytes(store) > 0 && cold_excess_bytes(store) > 0);
 }
 
 /* items_for() returns how many of n items, which use all_bytes together, make up `bytes`. */
@@ -166,7 +166,7 @@ int64_t tier_surplus_items(const struct store *store)
     tier_status(store, &status);
     int64_t for_backend = items_for(stored_excess_bytes(tier_of(store), 16),
                                     (int64_t)status.n_values, (int64_t)status.stored_bytes);
-    int64_t for_memory = items_for(shortfall_bytes(store) > 0 ? cold_excess_bytes(store) : 0,
+    int64_t for_memory = items_for(tier_shortfall_bytes(store) > 0 ? cold_excess_bytes(store) : 0,
                                    (int64_t)status.n_cold, (int64_t)status.cold_bytes);
 
     return for_backend > for_memory ? for_backend : for_memory;
@@ -177,7 +177,8 @@ int64_t tier_surplus_items(const struct store *store)
  * memory. */
 static bool tier_is_pressed(const struct store *store)
 {
-    return store_max_items(store) != 0 || shortfall_bytes(store) > 4 * tier_headroom_bytes(store);
+    return store_max_items(store) != 0 ||
+           tier_shortfall_bytes(store) > 4 * tier_headroom_bytes(store);
 }
 
 /* Evicting a cold entry frees little memory. Cold entries are therefore preferred only when the
@@ -331,7 +332,7 @@ static bool should_demote_more(const struct tier *tier)
     int64_t headroom = tier_headroom_bytes(tier->store);
     int64_t ahead = headroom / 4 < AHEAD_MAX_BYTES ? headroom / 4 : AHEAD_MAX_BYTES;
 
-    return shortfall_bytes(tier->store) > -ahead &&
+    return tier_shortfall_bytes(tier->store) > -ahead &&
            LOAD_RELAXED(tier->writing_bytes) <= 4 * headroom && stored_excess_bytes(tier, 64) < 0;
 }
 
@@ -442,7 +443,7 @@ static bool free_memory(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
     struct store *store = tier->store;
     struct partition_set no_hot = {{0}}, no_cold = {{0}};
     uint32_t first, n_partitions = quota_range(tier->pool, &first);
-    bool is_short = shortfall_bytes(store) > 0,
+    bool is_short = tier_shortfall_bytes(store) > 0,
          evicts = n_partitions > 0 && pool_evicts(tier->pool);
     bool any_paused = false;
 
@@ -457,7 +458,7 @@ static bool free_memory(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
         }
         if (!is_short) break;
         if (!may_demote(tier) || (p = hottest(store, &no_hot)) == NULL)
-            return shortfall_bytes(store) <= 0 || any_paused;
+            return tier_shortfall_bytes(store) <= 0 || any_paused;
         if (!should_demote_more(tier)) break;
         bool is_locked = partition_lock_or_skip(p, now_ms);
 
@@ -477,7 +478,7 @@ bool tier_balance(struct tier *tier, uint64_t now_ms)
     /* Flushed values must not cost live keys their space, even while a snapshot needs them. */
     for (uint32_t n = 0; n < FLUSH_STEPS && stored_excess_bytes(tier, 16) > 0; n++)
         if (!flush_force(store)) break;
-    if (shortfall_bytes(store) > 0 || stored_excess_bytes(tier, 16) > 0)
+    if (tier_shortfall_bytes(store) > 0 || stored_excess_bytes(tier, 16) > 0)
         is_able = free_memory(tier, now_ms, &n_steps);
     bool handles_limit = (is_able || LOAD_RELAXED(tier->writing_bytes) > 0 ||
                           clock_boot_ms() < LOAD_RELAXED(tier->held_until_ms)) &&

@@ -216,7 +216,8 @@ static void read_end(struct tier_read *read, int rc);
 
 /* fetch_at_once() completes a fetch on this thread if the backend need not wait for the value. It
  * demotes nothing, because that could hit another value of the same command. When free memory runs
- * low, it leaves the fetch to a reader thread, which then demotes many entries at once. */
+ * low, it leaves the fetch to a reader thread, which then demotes a batch of entries. That happens
+ * at the first shortfall, because a larger batch would delay other clients for a millisecond. */
 static bool fetch_at_once(struct tier *tier, struct tier_read *read)
 {
     uint64_t bytes = read->hold->blob.bytes;
@@ -224,7 +225,8 @@ static bool fetch_at_once(struct tier *tier, struct tier_read *read)
 
     if (tier->ops->try_get == NULL || bytes > AT_ONCE_MAX_BYTES ||
         LOAD_RELAXED(tier->pool->free_bytes) < headroom / 2 + (int64_t)bytes ||
-        tier_hangs(tier, &tier->readers_since_ms) || (read->value = blob_new(bytes)) == NULL)
+        tier_shortfall_bytes(tier->store) > 0 || tier_hangs(tier, &tier->readers_since_ms) ||
+        (read->value = blob_new(bytes)) == NULL)
         return false;
     const struct loom_storage_io io = io_of(read->hold, blob_data(read->value));
 
