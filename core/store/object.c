@@ -300,7 +300,7 @@ int partition_change_plain(const struct store_key *key, loom_entry **e, struct o
     if (rc != 0) return rc;
     (*ret)->generation++;
     watch_changed(p, *e, key->key.hash, false);
-    sample_write(key, *e);
+    sample_write(key, *e, SAMPLE_WRITE);
     return 0;
 }
 

@@ -98,6 +98,9 @@ loom_entry *partition_find(const struct store_key *key, enum store_lookup_mode l
         METRIC_ADD(p->stats.hits, 1);
         counter_count(key, ACCESS_HIT);
         if (sample_is_due(p, key->key.hash)) sample_deliver(p, &key->key, e, SAMPLE_HIT, false);
+    } else if (look == STORE_SET_TTL && !(e->size_flags & ENTRY_EXPIRES)) {
+        if (p->touch_kind & TOUCH_TRACKED) access_record(p, e);
+        return e;
     }
     partition_touch(p, e, key->key.hash);
     return e;
@@ -372,7 +375,7 @@ int partition_put_plain(const struct store_key *key, const struct store_put *put
             observer_event(key, EVENT_NEW, "new");
         }
         watch_changed(p, e, key->key.hash, false);
-        sample_write(key, e);
+        sample_write(key, e, SAMPLE_WRITE);
         if (ret != NULL) *ret = e;
     }
     blob_drop(made);
@@ -503,7 +506,7 @@ int partition_expire_plain(const struct store_key *key, loom_entry *e, uint64_t 
 
     if (rc != 0) return rc;
     if (ret != NULL) *ret = e;
-    sample_write(key, e);
+    sample_write(key, e, SAMPLE_SET_TTL);
     if (ends) return 0;
     watch_changed(p, e, key->key.hash, false);
     return 0;

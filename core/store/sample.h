@@ -18,8 +18,8 @@
 enum sample_kind {
     SAMPLE_HIT,
     SAMPLE_MISS,
-    /* The value or the expiry time was written. For an object, the sample precedes the change. */
-    SAMPLE_WRITE,
+    SAMPLE_WRITE,   /* The value was written. For an object, the sample precedes the change. */
+    SAMPLE_SET_TTL, /* Only the expiry time was set or removed. */
     SAMPLE_DELETE,
     /* The remaining kinds occur only in samples by hash. */
     SAMPLE_RESIZE, /* The size of an object has changed, after its SAMPLE_WRITE. */
@@ -80,11 +80,12 @@ void sample_dispatch(struct partition *p, const struct sample *sample);
 void sample_deliver(struct partition *p, const struct index_key *key, const loom_entry *e,
                     enum sample_kind kind, bool is_reported);
 /* sample_write() counts and samples a write to the key, which has the entry e. */
-static inline void sample_write(const struct store_key *key, const loom_entry *e)
+static inline void sample_write(const struct store_key *key, const loom_entry *e,
+                                enum sample_kind kind)
 {
     counter_count(key, ACCESS_WRITE);
     if (sample_is_due(key->partition, key->key.hash))
-        sample_deliver(key->partition, &key->key, e, SAMPLE_WRITE, false);
+        sample_deliver(key->partition, &key->key, e, kind, false);
 }
 /* sample_removal() samples the removal of e, which is still allocated. */
 void sample_removal(struct partition *p, const loom_entry *e, uint64_t hash, enum sample_kind kind);

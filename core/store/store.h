@@ -391,7 +391,10 @@ void partition_set_unlock(const struct partition_set *set, struct store *store);
 enum store_lookup_mode {
     STORE_READ,  /* Counts as a hit or miss, and as an access for the policy. */
     STORE_WRITE, /* Counts as an access for the policy, but not as a hit or miss. */
-    STORE_PEEK   /* Counts as neither. TTL, TYPE, OBJECT and EXISTS use it. */
+    STORE_PEEK,  /* Counts as neither. TTL, TYPE, OBJECT and EXISTS use it. */
+    /* Like STORE_WRITE, but the policy sees no access if the key has no TTL yet. A first TTL only
+     * completes the write that has created the key, as EXPIRE does after HSET. */
+    STORE_SET_TTL
 };
 /* partition_find() returns the key's entry, or NULL if it is absent or expired. It removes an
  * expired entry, but in a logged store only for a writer. */

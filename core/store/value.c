@@ -260,7 +260,7 @@ int partition_edit_plain(const struct store_key *key, loom_entry *e, uint64_t by
         at = blob ? blob_data(blob) : entry_value_part(e);
     }
     watch_changed(p, e, key->key.hash, false);
-    sample_write(key, e);
+    sample_write(key, e, SAMPLE_WRITE);
     *ret_at = at;
     return 0;
 }

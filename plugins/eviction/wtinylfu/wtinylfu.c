@@ -72,9 +72,11 @@ struct wtinylfu {
     int64_t bytes[N_QUEUES];
     struct sketch sketch;
     uint32_t n_ties;
-    /* These are the values of env->written_bytes at the last insertions, and at the last one that
-     * it has counted. */
-    uint64_t stamps[STAMPS], counted_stamp;
+    /* A stamp is the value of env->written_bytes at an insertion, and so measures an entry's age.
+     * This ring has the stamps of the last insertions, at the index n_inserts % STAMPS. */
+    uint64_t stamps[STAMPS];
+    /* The stamp of the last entry that was large enough to count toward env->written_bytes. */
+    uint64_t counted_stamp;
     uint32_t n_inserts;
     /* True after a write that followed a miss. The next eviction may then grow the sketch by one
      * block. */

@@ -75,6 +75,7 @@ static uint8_t kind_of_sample(const struct sample *sample)
     case SAMPLE_HIT: return ADVISOR_HIT;
     case SAMPLE_MISS: return sample->entry != NULL ? ADVISOR_LATE_MISS : ADVISOR_MISS;
     case SAMPLE_WRITE: return ADVISOR_WRITE;
+    case SAMPLE_SET_TTL: return ADVISOR_SET_TTL;
     case SAMPLE_RESIZE: return sample->entry != NULL ? ADVISOR_RESIZE : ADVISOR_EVENT_KINDS;
     case SAMPLE_DELETE: return ADVISOR_DELETE;
     case SAMPLE_CLEAR: return ADVISOR_CLEAR;

@@ -154,8 +154,7 @@ static void apply_write(struct simulation *s, struct ghost_key *key,
             key->written_mask |= 1u << m->index;
             miniature_insert(m, key, event, event->expires_ms);
         } else if (!key->awaits_fill) {
-            /* EXPIRE is no hit if it sets a key's first TTL. */
-            bool is_hit = event->expires_ms == 0 || loom_entry_expires_ms(&entry->head) != 0;
+            bool is_hit = event->kind == ADVISOR_WRITE || loom_entry_expires_ms(&entry->head) != 0;
 
             miniature_set_expiry(m, entry, event->expires_ms);
             if (is_hit) miniature_touch(m, entry);
@@ -194,7 +193,8 @@ static void apply_to_key(struct simulation *s, const struct advisor_event *event
     s->counts.n_new_keys += is_unknown && event->kind == ADVISOR_WRITE;
     switch (event->kind) {
     case ADVISOR_LATE_MISS: apply_late_miss(s, key); break;
-    case ADVISOR_WRITE: apply_write(s, key, event); break;
+    case ADVISOR_WRITE:
+    case ADVISOR_SET_TTL: apply_write(s, key, event); break;
     case ADVISOR_RESIZE: apply_resize(s, key, event->charged_bytes); break;
     case ADVISOR_DELETE: remove_everywhere(s, key, LOOM_REMOVAL_DELETED); break;
     default: apply_read(s, key, event, is_unknown);

@@ -65,10 +65,7 @@ static void expire(struct call *call, int64_t unit_ms, uint64_t from_ms)
 
     if (!parse_conditions(call, &conditions)) return;
     if (!parse_when(call, unit_ms, from_ms, &when)) return;
-    /* A first TTL completes the write that has created the key, as after HSET. As a hit, it would
-     * make every such key look used to the eviction policy. */
-    e = partition_find(key, STORE_PEEK);
-    if (e != NULL && loom_entry_expires_ms(e) != 0) e = partition_find(key, STORE_WRITE);
+    e = partition_find(key, STORE_SET_TTL);
     if (e == NULL || !conditions_hold(conditions, loom_entry_expires_ms(e), when)) {
         reply_int(call->reply, 0);
         return;

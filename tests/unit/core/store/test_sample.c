@@ -29,7 +29,7 @@ static void tally_start(struct tally *tally, struct store *store, uint64_t hash_
     store_set_sampler(store, &tally->sampler, hash_below, one_in);
 }
 
-enum step { GET, SET, DEL, REPORT };
+enum step { GET, SET, EXPIRE, DEL, REPORT };
 
 static uint64_t run_step(struct store *store, enum step step, uint32_t number, uint64_t now_ms)
 {
@@ -42,6 +42,7 @@ static uint64_t run_step(struct store *store, enum step step, uint32_t number, u
     const struct store_put put = {.value = slice_of_text("value"), .expires_ms = now_ms + 10, .old = e};
 
     if (step == SET) cr_assert_eq(partition_put(&key, &put, NULL), 0);
+    if (step == EXPIRE) cr_assert_eq(partition_expire(&key, e, now_ms + 10, NULL), 0);
     if (step == DEL) partition_remove(&key, e);
     if (step == REPORT) partition_record_read(&key, false);
     partition_unlock(key.partition);
@@ -63,6 +64,8 @@ Test(sample, describes_each_kind_of_operation)
     cr_assert(t.last.kind == SAMPLE_HIT && !t.last.is_reported && t.last.charged_bytes >= 31);
     run_step(store, REPORT, 1, NOW_MS);
     cr_assert(t.last.kind == SAMPLE_HIT && t.last.is_reported);
+    run_step(store, EXPIRE, 1, NOW_MS);
+    cr_assert(t.last.kind == SAMPLE_SET_TTL && t.last.expires_ms == NOW_MS + 10);
     run_step(store, SET, 2, NOW_MS);
     run_step(store, SET, 2, NOW_MS + 10);
     run_step(store, DEL, 2, NOW_MS + 10);
@@ -70,8 +73,8 @@ Test(sample, describes_each_kind_of_operation)
     store_flush(store, 0, 1, 3, false);
     partition_unlock(store_partition(store, 0));
     cr_assert(t.last.kind == SAMPLE_CLEAR && t.last.db == 3);
-    cr_assert_arr_eq(t.n_by_hash, ((uint64_t[]){2, 1, 3, 1, 0, 1, 1, 1}), sizeof t.n_by_hash);
-    cr_assert_arr_eq(t.n_random, ((uint64_t[]){2, 1, 3, 1, 0, 0, 0, 0}), sizeof t.n_random);
+    cr_assert_arr_eq(t.n_by_hash, ((uint64_t[]){2, 1, 3, 1, 1, 0, 1, 1, 1}), sizeof t.n_by_hash);
+    cr_assert_arr_eq(t.n_random, ((uint64_t[]){2, 1, 3, 1, 1, 0, 0, 0, 0}), sizeof t.n_random);
     store_close(store);
 }
 

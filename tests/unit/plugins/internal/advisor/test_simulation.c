@@ -49,12 +49,15 @@ static void apply_random_events(bool only_expiring)
 
     random_seed(&random, 1);
     for (uint64_t i = 0; i < 20000; i++) {
+        uint8_t kind = (uint8_t)random_below(&random, ADVISOR_EVENT_KINDS);
         const struct advisor_event event = {
             .hash = random_below(&random, 600),
             .time_ms = 1000 + i,
             .expires_ms = random_below(&random, 3) > 0 ? 1000 + i + random_below(&random, 2000) : 0,
             .charged_bytes = 32u << random_below(&random, 8),
-            .kind = i % 3001 == 3000 ? ADVISOR_CLEAR : (uint8_t)random_below(&random, ADVISOR_CLEAR),
+            .kind = i % 3001 == 3000        ? ADVISOR_CLEAR
+                    : kind == ADVISOR_CLEAR ? ADVISOR_HIT
+                                            : kind,
             .db = (uint8_t)random_below(&random, 2)};
 
         if (i % 500 == 0) {
@@ -75,6 +78,34 @@ static void apply_random_events(bool only_expiring)
 Test(simulation, keeps_every_policy_consistent) { apply_random_events(false); }
 
 Test(simulation, keeps_every_policy_consistent_if_only_keys_with_a_ttl_are_evicted) { apply_random_events(true); }
+
+/* hits_after() writes a key without a TTL, and gives it one with n events of the given kind. */
+static uint32_t hits_after(enum advisor_event_kind kind, int n)
+{
+    struct simulation *s = simulate_all(false);
+    struct ghost_table *table = &s->shared.table;
+    struct advisor_event event = {.hash = 1, .charged_bytes = 32, .kind = ADVISOR_WRITE};
+    uint32_t s3fifo = 0;
+
+    while (strcmp(candidates_bundled[s3fifo], "s3fifo") != 0) s3fifo++;
+    simulation_resize(s, UINT64_MAX, 1, 1e6, 0);
+    simulation_apply(s, &event);
+    event.kind = (uint8_t)kind;
+    event.expires_ms = 1000;
+    while (n-- > 0) simulation_apply(s, &event);
+    uint32_t n_hits = ghost_entry_of(table, ghost_key_find(table, 1), s3fifo)->head.touch & LOOM_TOUCH_COUNT_MASK;
+
+    simulation_free(s);
+    candidates_close(&all);
+    return n_hits;
+}
+
+Test(simulation, counts_the_writes_of_a_ttl_as_the_store_does)
+{
+    cr_assert_eq(hits_after(ADVISOR_WRITE, 1), 1);
+    cr_assert_eq(hits_after(ADVISOR_SET_TTL, 1), 0);
+    cr_assert_eq(hits_after(ADVISOR_SET_TTL, 2), 1);
+}
 
 Test(simulation, stays_within_its_memory_when_far_too_many_keys_fit)
 {

@@ -86,6 +86,25 @@ Test(object, tracked_accesses)
                   {"RESTORE k 0 " TEN " REPLACE FREQ 100", OK}, {"OBJECT FREQ k", INT("100")});
 }
 
+Test(object, every_expire_resets_the_idle_time)
+{
+    fixture_close(&f);
+    fixture_open(&f, &(struct fixture_setup){.track_access = true});
+    FIXTURE_STEPS(&f, {"SET k v", OK});
+    for (int i = 0; i < 2; i++) {
+        f.now_ms += 5000;
+        FIXTURE_STEPS(&f, {"OBJECT IDLETIME k", INT("5")}, {"EXPIRE k 100", INT("1")}, {"OBJECT IDLETIME k", INT("0")});
+    }
+}
+
+/* Without storage.track_access, OBJECT FREQ shows the hits that the policy sees. */
+Test(object, only_the_first_ttl_is_no_hit)
+{
+    FIXTURE_STEPS(&f, {"SET k v", OK}, {"EXPIRE k 100", INT("1")}, {"OBJECT FREQ k", INT("0")},
+                  {"EXPIRE k 100", INT("1")}, {"OBJECT FREQ k", INT("1")}, {"SET other v", OK},
+                  {"SET other v EX 100", OK}, {"OBJECT FREQ other", INT("1")});
+}
+
 /* ---- MEMORY USAGE --------------------------------------------------------------------------- */
 
 static long used(void) { return (long)store_used_bytes(f.store); }
