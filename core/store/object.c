@@ -355,9 +355,11 @@ void partition_end_at(loom_entry *e, uint64_t ends_ms)
 int object_expire(const struct store_key *key, loom_entry **e, uint64_t expires_ms)
 {
     struct object *object;
-    int rc = partition_change_plain(key, e, &object);
+    int rc = object_own(key, e, &object);
 
-    if (rc == 0) rc = entry_expire(key, e, expires_ms);
+    if (rc != 0) return rc;
+    object->generation++;
+    rc = entry_expire(key, e, expires_ms);
     if (rc == 0) partition_end_at(*e, object->ends_ms);
     return rc;
 }

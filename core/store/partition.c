@@ -507,7 +507,6 @@ int partition_expire_plain(const struct store_key *key, loom_entry *e, uint64_t 
     if (rc != 0) return rc;
     if (ret != NULL) *ret = e;
     sample_write(key, e, SAMPLE_SET_TTL);
-    if (ends) return 0;
     watch_changed(p, e, key->key.hash, false);
     return 0;
 }

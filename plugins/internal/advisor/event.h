@@ -18,7 +18,7 @@ enum advisor_event_kind {
     ADVISOR_RESIZE = 4, /* The size has changed, which does not count as an access. */
     ADVISOR_DELETE = 5,
     ADVISOR_CLEAR = 6,   /* The database db was emptied, or all if db is ADVISOR_ALL_DBS. */
-    ADVISOR_SET_TTL = 7, /* A write of only the expiry time. The first one is no access. */
+    ADVISOR_SET_TTL = 7, /* Only the TTL was written. It is an access if the key had one. */
     ADVISOR_EVENT_KINDS
 };
 

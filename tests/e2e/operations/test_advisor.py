@@ -273,12 +273,12 @@ def test_a_trace_is_recorded_and_replayed(scene):
     node, path = scene.node(**SMALL), scene.directory / "trace"
     record(node, path, node.wire())
     data = path.read_bytes()
-    assert data.startswith(b"LOOMTRAC\1\0\0\0") and b"secret" not in data
+    assert data.startswith(b"LOOMTRAC\2\0\0\0") and b"secret" not in data
     table = replayed(path, FIXTURES / "wrong.so", "how=refuse")
     assert table["lru"][2] > .8 and table["lirs"][2] < .5 and table["lru"][3] < .3 and "wrong" in table, table
     assert "invalid eviction victim" in check("--trace", path, FIXTURES / "wrong.so", "how=nonsense").stderr
     assert loomctl(node, "trace", path, "--duration", "1s").returncode == 1 and path.read_bytes() == data
-    for damaged, words in [(data[:-1], "expected"), (data[:8] + b"\2" + data[9:], "version 2"),
+    for damaged, words in [(data[:-1], "expected"), (data[:8] + b"\1" + data[9:], "version 1"),
                            (data[:70] + bytes([data[70] ^ 1]) + data[71:], "checksum"), (b"text", "loomctl trace")]:
         path.write_bytes(damaged)
         done = check("--trace", path)

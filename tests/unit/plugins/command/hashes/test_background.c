@@ -1,5 +1,6 @@
 /* These tests cover the removal of expired hash fields by periodic maintenance. */
 #include "core/store/element_expiry.h"
+#include "core/store/sample.h"
 #include "tests/unit/core/command/types_kit.h"
 
 static char events[512];
@@ -188,4 +189,23 @@ Test(field_expiry, survives_sequences_that_disagree)
     RESTORE_CHUNK(QUEUE_CHUNK, "APPEND");
     RESTORE_CHUNK("\2\1\1\0c", "APPEND");
     STEPS({"HKEYS k", "*2 a b"});
+}
+
+static void count_sample(void *arg, const struct sample *sample, bool is_random)
+{
+    uint32_t *n_by_kind = arg;
+
+    n_by_kind[sample->kind] += !is_random;
+}
+
+Test(field_expiry, expire_on_a_hash_that_ends_writes_only_the_ttl)
+{
+    uint32_t n_by_kind[SAMPLE_CLEAR + 1] = {0};
+    const struct sampler sampler = {count_sample, n_by_kind};
+
+    FIXTURE_STEPS(&f, {"HSETEX k EX 100 FIELDS 1 a 1", INT("1")});
+    store_set_sampler(f.store, &sampler, UINT64_MAX, 0);
+    FIXTURE_STEPS(&f, {"EXPIRE k 50", INT("1")}, {"TTL k", INT("50")});
+    store_set_sampler(f.store, &sampler, 0, 0);
+    cr_expect(n_by_kind[SAMPLE_SET_TTL] == 1 && n_by_kind[SAMPLE_WRITE] == 0);
 }
