@@ -392,8 +392,8 @@ enum store_lookup_mode {
     STORE_READ,  /* Counts as a hit or miss, and as an access for the policy. */
     STORE_WRITE, /* Counts as an access for the policy, but not as a hit or miss. */
     STORE_PEEK,  /* Counts as neither. TTL, TYPE, OBJECT and EXISTS use it. */
-    /* Like STORE_WRITE, but the policy sees no access if the key has no TTL yet. A first TTL only
-     * completes the write that has created the key, as EXPIRE does after HSET. */
+    /* Like STORE_WRITE, but for a key without a TTL it only resets the idle time. Such an EXPIRE
+     * usually completes a new key, as after HSET, which must not look used to the policy. */
     STORE_SET_TTL
 };
 /* partition_find() returns the key's entry, or NULL if it is absent or expired. It removes an

@@ -144,7 +144,8 @@ void tier_rebalance(struct store *store, uint64_t now_ms);
 int64_t tier_surplus_items(const struct store *store);
 /* tier_headroom_bytes() returns the amount of memory that the tier tries to keep free. */
 int64_t tier_headroom_bytes(const struct store *store);
-/* tier_shortfall_bytes() returns the memory that demotion must free. It may be negative. */
+/* tier_shortfall_bytes() returns the memory that demotion must free to restore the headroom. It is
+ * negative if there is memory to spare, or no limit. */
 int64_t tier_shortfall_bytes(const struct store *store);
 
 /* ---- tier_locator.c -------------------------------------------------------------------------- */

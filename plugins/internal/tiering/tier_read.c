@@ -216,8 +216,9 @@ static void read_end(struct tier_read *read, int rc);
 
 /* fetch_at_once() completes a fetch on this thread if the backend need not wait for the value. It
  * demotes nothing, because that could hit another value of the same command. When free memory runs
- * low, it leaves the fetch to a reader thread, which then demotes a batch of entries. That happens
- * at the first shortfall, because a larger batch would delay other clients for a millisecond. */
+ * low, it leaves the fetch to a reader thread, which then demotes a batch of entries. It does so as
+ * soon as free memory is below the headroom. If it waited longer, the batch would be large enough
+ * to delay other clients for a millisecond. */
 static bool fetch_at_once(struct tier *tier, struct tier_read *read)
 {
     uint64_t bytes = read->hold->blob.bytes;

@@ -22,8 +22,8 @@
  *
  * Overwriting a key counts as a hit, and the entry keeps its position in the policy. If the entry's
  * address changes, moved() is called first. A GET that misses and the following SET are one access,
- * which the policy sees as missed() and then inserted(). The EXPIRE that gives a key its first TTL
- * is not a hit, because it completes the write that has created the key, as after HSET.
+ * which the policy sees as missed() and then inserted(). EXPIRE on a key without a TTL is not a
+ * hit, because it usually completes a new key, as after HSET.
  *
  * In a cluster, the leader's policy also receives the hits and misses of reads that followers
  * serve. Those of READONLY connections arrive with a delay, and are sampled under high load.
