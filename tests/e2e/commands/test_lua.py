@@ -37,7 +37,8 @@ TABLES = "local mode, meta, t = ('x'):rep(8e6), {}, {} for i = 1, 1e5 do t[i] = 
 # These scripts spend their time in one call of Lua's own C code, which neither allocates nor runs a hook.
 SLOW_IN_LUA = [
     "local s, t = ('0'):rep(4e6), {} for i = 1, 7000 do t[i] = s end %s math.max(unpack(t))",
-    TABLES + "%s meta.__mode = mode coroutine.wrap(function() collectgarbage() end)()",
+    # Without the first collection, an incremental step would come first. It is slow too, but a poll follows it.
+    TABLES + "collectgarbage() %s meta.__mode = mode coroutine.wrap(function() collectgarbage() end)()",
 ]
 
 
