@@ -206,6 +206,7 @@ static int set_pairs(struct config *config, const struct config_pair *pairs, siz
         if ((rc = check_protected(config, &pairs[at], error)) != 0) *ret_at = at;
     for (at = 0; at < n_pairs && rc == 0; at++)
         if ((rc = config_batch_add(config, &batch, &pairs[at], at, error)) != 0) *ret_at = at;
+    if (rc == 0 && (rc = config_foresee(config, batch.changes, batch.n, error)) != 0) *ret_at = 0;
     if (rc == 0 && batch.n > 0) {
         rc = config_commit(config, batch.changes, batch.n, CONFIG_FROM_CLIENT, &at, error);
         if (rc != 0) *ret_at = batch.pair_of[at];

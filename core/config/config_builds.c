@@ -7,6 +7,7 @@
 #include "core/base/mem.h"
 #include "core/config/config_private.h"
 #include "core/plugin/builds.h"
+#include "core/plugin/safety.h"
 
 /* key_for() finds the key of an option among those of all builds, or adds a hidden one. */
 static struct config_key *key_for(struct config_state *state, const struct plugin *build,
@@ -84,8 +85,7 @@ static int switch_build(struct config *config, size_t i, const struct plugin *bu
     return 0;
 }
 
-/* kind_selected_by() returns PLUGIN_KINDS for a key that selects no plugin at run time. */
-static enum plugin_kind kind_selected_by(const struct config_key *key)
+enum plugin_kind config_kind_selected(const struct config_key *key)
 {
     if (key == NULL || key->def.apply == NULL) return PLUGIN_KINDS;
     if (strcmp(key->name, "discovery.plugin") == 0) return PLUGIN_DISCOVERY;
@@ -106,7 +106,7 @@ static int renew_plugin(struct config *config, size_t i, struct error *error)
     if (rc == 0) rc = switch_build(config, i, build, error);
     if (rc == 0) state->replaced[i] = old;
     for (size_t k = 0; rc == 0 && k < state->n_defs; k++)
-        state->selects_renewed[k] |= kind_selected_by(&state->keys[k]) == old->kind;
+        state->selects_renewed[k] |= config_kind_selected(&state->keys[k]) == old->kind;
     return rc;
 }
 
@@ -121,7 +121,7 @@ int config_renew_named(struct config *config, const struct config_pair *pair, st
     memcpy(value, pair->value.data, pair->value.len);
     enum plugin_kind kind = slice_is(pair->name, "maxmemory-policy")
                                 ? PLUGIN_EVICTION
-                                : kind_selected_by(config_find(config, word));
+                                : config_kind_selected(config_find(config, word));
 
     while (kind != PLUGIN_KINDS && option_next_word(&names, word, sizeof word))
         for (size_t i = 0; rc == 0 && i < registry_count(config->registry); i++) {
@@ -144,6 +144,22 @@ int config_renew_file(struct config *config, const char *file, struct error *err
             renew_plugin(config, i, error) != 0)
             rc = LOOM_E_CONFIG;
     return rc;
+}
+
+int config_foresee(struct config *config, struct config_change *changes, size_t n,
+                   struct error *error)
+{
+    const struct config_state *state = config->state;
+
+    if (safety_hooks.foresee == NULL || state->server == NULL) return 0;
+    for (size_t i = 0; i < n; i++) config_swap(&changes[i]);
+    for (size_t i = 0; i < n; i++)
+        if (!option_equal(&changes[i].value, &changes[i].key->value))
+            safety_hooks.foresee(config, changes[i].key, error);
+    for (size_t i = 0; i < state->n_defs; i++)
+        if (state->selects_renewed[i]) safety_hooks.foresee(config, &state->keys[i], error);
+    for (size_t i = n; i-- > 0;) config_swap(&changes[i]);
+    return safety_hooks.foresee(config, NULL, error);
 }
 
 static void switch_back(struct config *config, size_t i, const struct plugin *build)

@@ -14,6 +14,13 @@
 int config_renew_named(struct config *config, const struct config_pair *pair, struct error *error);
 /* config_renew_file() renews the plugins of one file, or of all files if `file` is NULL. */
 int config_renew_file(struct config *config, const char *file, struct error *error);
+/* config_foresee() precedes the setters, and changes nothing. It returns LOOM_E_BUSY if a plugin
+ * needs a pre-flight check first, which the caller runs without the lock (core/plugin/safety.h). */
+struct config_change;
+int config_foresee(struct config *config, struct config_change *changes, size_t n,
+                   struct error *error);
+/* config_kind_selected() returns PLUGIN_KINDS for a key that selects no plugin at run time. */
+enum plugin_kind config_kind_selected(const struct config_key *key);
 /* config_settle_builds() puts the new builds into use if rc, the result of the change, is 0. After
  * a failure it restores the old builds. It returns rc, or the error of a setter. */
 int config_settle_builds(struct config *config, int rc, struct error *error);

@@ -9,7 +9,7 @@
 #include "core/config/config_private.h"
 #include "core/plugin/builds.h"
 #include "core/plugin/host.h"
-#include "core/plugin/preflight.h"
+#include "core/plugin/safety.h"
 
 #define VOLATILE "volatile-"
 #define ALLKEYS "allkeys-"
@@ -208,11 +208,9 @@ static int choose_list(struct config *config, enum plugin_kind kind, const char 
 static int validate_node_wide(const struct config *c, const struct plugin *plugin,
                               struct error *error)
 {
-    size_t n;
-    const struct option_setting *settings = config_settings(c, plugin->kind, plugin->name, &n);
-    int rc = plugin_check(plugin, settings, n, error);
+    int rc = config_check_plugin(c, plugin, error);
 
-    return rc != 0 || config_uses(c, plugin) ? rc : preflight_run(plugin, settings, n, error);
+    return rc != 0 || config_uses(c, plugin) ? rc : SAFETY_CALL(check_plugin, c, plugin, error);
 }
 
 int config_choose_node_wide(struct config *c,

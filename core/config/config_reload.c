@@ -298,6 +298,7 @@ int config_reload(struct config *config,
     rc = ini_errors_end(&errors, rc, error);
     config->state->errors = NULL;
     if (rc == 0) rc = reload_check_agreed(&r, error);
+    if (rc == 0) rc = config_foresee(config, r.changes, r.n, error);
     if (rc == 0) rc = reload_defer(&r, error);
     if (rc == 0) rc = reload_apply_all(&r, error);
     if (config_settle_builds(config, rc, &refusal) != rc) report_old_build(&r, &refusal);

@@ -3,18 +3,12 @@
 
 #include <execinfo.h>
 #include <link.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
-#include "core/base/log.h"
 #include "core/plugin/descriptor.h"
 
 #define FRAMES_MAX 64
-/* The crash handler is killed after this many seconds, because the crashed thread may hold a lock
- * that logging needs. */
-#define CRASH_LOG_TIMEOUT_S 3
 
 /* This struct holds the load address and the address range of one plugin's shared object. */
 struct code {
@@ -147,35 +141,4 @@ const struct plugin *attribution_find_kinds(uint32_t kinds, const char *label,
 const struct plugin *attribution_find(char ret[ATTRIBUTION_TEXT_BYTES])
 {
     return attribution_find_kinds(UINT32_MAX, NULL, ret);
-}
-
-static const int fatal[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT};
-/* The previous handlers, which are the defaults or a sanitizer's. */
-static struct sigaction before[sizeof fatal / sizeof *fatal];
-
-static void on_fatal(int number, siginfo_t *info, void *context)
-{
-    char text[ATTRIBUTION_TEXT_BYTES];
-
-    (void)context;
-    for (size_t i = 0; i < sizeof fatal / sizeof *fatal; i++) sigaction(fatal[i], &before[i], NULL);
-    alarm(CRASH_LOG_TIMEOUT_S);
-    if (attribution_find(text) != NULL)
-        LOG_ERROR("plugin", "crashed in a plugin: killed by SIG%s; on the stack: %s",
-                  sigabbrev_np(number), text);
-    alarm(0);
-    /* A signal that was sent must be raised again. A hardware fault repeats when the handler
-     * returns. */
-    if (info->si_code <= 0) raise(number);
-}
-
-void attribution_install_crash_handler(void)
-{
-    struct sigaction action = {.sa_sigaction = on_fatal, .sa_flags = SA_SIGINFO | SA_ONSTACK};
-    void *frame;
-
-    /* The first call of backtrace() loads a library, which is not safe inside a signal handler. */
-    backtrace(&frame, 1);
-    for (size_t i = 0; i < sizeof fatal / sizeof *fatal; i++)
-        sigaction(fatal[i], &action, &before[i]);
 }

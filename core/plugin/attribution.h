@@ -47,8 +47,5 @@ const struct plugin *attribution_find(char ret[ATTRIBUTION_TEXT_BYTES]);
  * name. That is for functions that are in no table, such as callbacks. */
 const struct plugin *attribution_find_kinds(uint32_t kinds, const char *label,
                                             char ret[ATTRIBUTION_TEXT_BYTES]);
-/* attribution_install_crash_handler() installs a handler for fatal signals. The handler logs the
- * plugin on the stack, and then lets the signal take its previous action. */
-void attribution_install_crash_handler(void);
 
 #endif

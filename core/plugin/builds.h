@@ -22,12 +22,14 @@ static inline bool plugin_can_swap(const struct plugin *plugin)
     return plugin->kind == PLUGIN_EVICTION || plugin_is_node_wide(plugin);
 }
 
-/* plugin_file_use_copies() makes the process run third-party plugins from copies in memory.
- * Overwriting a mapped file, as cp does, would otherwise crash the code that is running. */
+/* plugin_file_use_copies() makes the process run third-party plugins from copies. Overwriting a
+ * mapped file, as cp does, would otherwise crash the code that is running. */
 void plugin_file_use_copies(void);
 /* plugin_file_differs() returns true if the file exists and is not the build `about`. It reads the
  * whole file. */
 bool plugin_file_differs(const char *path, const struct loom_plugin *about);
+/* plugin_file_hash() returns the content_hash of struct plugin for the build `about`. */
+uint64_t plugin_file_hash(const struct loom_plugin *about);
 
 /* registry_is_outdated() returns true if the plugin's file now contains another build. */
 bool registry_is_outdated(const struct plugin *plugin);

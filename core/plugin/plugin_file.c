@@ -16,6 +16,7 @@
 #include "core/base/hash.h"
 #include "core/plugin/builds.h"
 #include "core/plugin/elf.h"
+#include "core/plugin/safety.h"
 
 /* The build defines this relative path from the executable's directory to the installed plugins. */
 #ifndef LOOM_PLUGINS_FROM_BIN
@@ -115,10 +116,12 @@ static int find_entry(const char *path, const struct loom_plugin *(**ret)(void),
 static struct image {
     uint64_t content_hash, path_hash;
     ino_t inode;
+    bool is_own;
     const struct loom_plugin *(*entry)(void); /* NULL if the file could not be loaded. */
 } images[REGISTRY_PLUGINS_MAX + BUILDS_MAX];
 static size_t n_images;
 static bool uses_copies;
+struct safety_hooks safety_hooks;
 
 void plugin_file_use_copies(void) { uses_copies = true; }
 
@@ -141,22 +144,45 @@ static bool scan_file(const char *path, int copy_fd, struct image *ret)
     return n == 0;
 }
 
-bool plugin_file_differs(const char *path, const struct loom_plugin *about)
+static const struct image *find_image(const struct loom_plugin *about)
 {
-    struct image now;
-
     for (size_t i = 0; i < n_images; i++)
-        if (images[i].entry != NULL && images[i].entry() == about)
-            return scan_file(path, -1, &now) ? now.content_hash != images[i].content_hash
-                                             : access(path, F_OK) == 0;
-    return false;
+        if (images[i].entry != NULL && images[i].entry() == about) return &images[i];
+    return NULL;
 }
 
-/* load_copy() loads a copy in memory. Its descriptor stays open, so that its name stays unique and
- * a debugger can read it. A debugger would take /proc/self for its own process. */
+bool plugin_file_differs(const char *path, const struct loom_plugin *about)
+{
+    const struct image *image = find_image(about);
+    struct image now;
+
+    return image != NULL && (scan_file(path, -1, &now) ? now.content_hash != image->content_hash
+                                                       : access(path, F_OK) == 0);
+}
+
+uint64_t plugin_file_hash(const struct loom_plugin *about)
+{
+    const struct image *image = find_image(about);
+
+    return image != NULL && !image->is_own ? image->content_hash : 0;
+}
+
+/* is_own_file() returns true if the real path `path` is that of a plugin of this release. */
+static bool is_own_file(const char *path)
+{
+    const char *name = strrchr(path, '/') + 1;
+    char dir[PATH_MAX];
+
+    plugin_file_default_path(dir, sizeof dir);
+    return option_lists_word(LOOM_OWN_PLUGINS, name) && path + strlen(dir) + 1 == name &&
+           strncmp(path, dir, strlen(dir)) == 0;
+}
+
+/* load_copy() loads a copy. The descriptor of one in memory stays open, so that its name stays
+ * unique and a debugger can read it. A debugger would take /proc/self for its own process. */
 static int load_copy(const char *path, struct image *image, struct error *error)
 {
-    char pid[24] = "", name[64];
+    char pid[24] = "", name[PATH_MAX];
     int rc, fd = memfd_create(strrchr(path, '/') + 1, MFD_CLOEXEC);
 
     if (fd < 0 || !scan_file(path, fd, image) || readlink("/proc/self", pid, sizeof pid - 1) < 0) {
@@ -164,18 +190,18 @@ static int load_copy(const char *path, struct image *image, struct error *error)
     } else {
         snprintf(name, sizeof name, "/proc/%s/fd/%d", pid, fd);
         rc = elf_check(name, &(struct elf_stamp){0}, error);
+        if (rc == 0 && SAFETY_CALL(finish_copy, fd, path, image->content_hash, name)) close(fd);
         if (rc == 0) return find_entry(name, &image->entry, error);
     }
     if (fd >= 0) close(fd);
     return rc;
 }
 
-/* find_build() is like find_entry(), but always returns the build that the file contains now. The
- * plugins of this release are mapped from their files, so that profilers find their symbols. */
+/* find_build() is like find_entry(), but always returns the build that the file contains now. */
 static int find_build(const char *path, const struct loom_plugin *(**ret)(void),
                       struct error *error)
 {
-    bool is_new = true, is_own = option_lists_word(LOOM_OWN_PLUGINS, strrchr(path, '/') + 1);
+    bool is_new = true;
     struct image image;
     int rc = LOOM_E_CONFIG;
 
@@ -189,7 +215,10 @@ static int find_build(const char *path, const struct loom_plugin *(**ret)(void),
         return error_set(error, LOOM_E_CONFIG,
                          "too many files were loaded: the limit is %zu. Restart the node",
                          n_images);
-    if (!is_new || (uses_copies && !is_own)) rc = load_copy(path, &image, error);
+    image.is_own = is_new && is_own_file(path);
+    if (!image.is_own && SAFETY_CALL(check_file, path, image.content_hash, error) != 0)
+        return error->code;
+    if (!is_new || (uses_copies && !image.is_own)) rc = load_copy(path, &image, error);
     /* A copy finds no library through $ORIGIN, and a security policy may forbid running it. */
     if (rc != 0 && is_new) rc = find_entry(path, &image.entry, error);
     images[n_images++] = image;

@@ -160,6 +160,7 @@ static int take_descriptor(struct registry *registry, struct build *build, const
     build->plugin->version = about->version ? about->version : "";
     build->plugin->license = about->license ? about->license : "";
     build->plugin->file = path;
+    build->plugin->content_hash = plugin_file_hash(about);
     return 0;
 }
 

@@ -74,7 +74,7 @@ struct plugin {
     uint32_t instance_bytes;
     const char *vendor, *version, *license; /* These strings are never NULL. */
     const char *file;                       /* The path that the plugin was loaded from. */
-    uint64_t passed_digest; /* The options with which it last passed preflight_run(), or 0. */
+    uint64_t content_hash; /* It identifies the build, and is 0 for a plugin of this release. */
 };
 
 static inline const struct plugin_head *plugin_head(const struct plugin *plugin)

@@ -7,7 +7,6 @@
 
 #include "core/base/clock.h"
 #include "core/base/log.h"
-#include "core/base/metric.h"
 
 #define REPORT_INTERVAL_MS 60000u
 #define NODE_WIDE (1u << PLUGIN_DISCOVERY | 1u << PLUGIN_EXPORTER)
@@ -82,14 +81,14 @@ void slow_poll(struct slow_watch *watch)
     for (enum slow_category category = 0; watch->limit_ns != 0 && category < SLOW_CATEGORIES;
          category++) {
         if (slow_marks[category] == SLOW_BEGUN) {
-            slow_marks[category] = SLOW_SEEN;
+            STORE_RELAXED(slow_marks[category], SLOW_SEEN);
             watch->due_ns[category] = clock_thread_ns() + watch->limit_ns;
             /* The second check uses the monotonic clock, which does not depend on the kernel's
              * tick. That timer fires only once, because the call may be sleeping. */
             slow_timer_set(watch->again, watch->limit_ns + watch->limit_ns / 50, false);
         } else if (slow_marks[category] == SLOW_SEEN &&
                    clock_thread_ns() >= watch->due_ns[category]) {
-            slow_marks[category] = SLOW_COUNTED;
+            STORE_RELAXED(slow_marks[category], SLOW_COUNTED);
             slow_count(category);
         }
     }

@@ -16,6 +16,7 @@
 
 #include <time.h>
 
+#include "core/base/metric.h"
 #include "core/plugin/attribution.h"
 
 enum slow_mark { SLOW_NO_CALL, SLOW_BEGUN, SLOW_SEEN, SLOW_COUNTED };
@@ -28,9 +29,9 @@ extern thread_local volatile uint8_t slow_marks[SLOW_CATEGORIES];
 #define SLOW_MARKED(category, after, ...)                                                          \
     do {                                                                                           \
         const uint8_t after_ = (after);                                                            \
-        slow_marks[category] = SLOW_BEGUN;                                                         \
+        STORE_RELAXED(slow_marks[category], SLOW_BEGUN);                                           \
         __VA_ARGS__;                                                                               \
-        slow_marks[category] = after_;                                                             \
+        STORE_RELAXED(slow_marks[category], after_);                                               \
     } while (0)
 /* Each of these macros runs a statement that calls a plugin. SLOW_POLICY_CALL() is for an eviction
  * policy. SLOW_CALL() is for the function table of any other kind, and may be nested.

@@ -616,8 +616,8 @@ static const struct config_def defs[] = {
         "to use a plugin once all of its nodes have it.",
         .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("plugins", "watchdog", MS, plugins.watchdog_ms, "10s", 0, DAY_MS,
-        "The node exits if one call into a plugin has used this much CPU time. 0 disables the "
-        "limit."),
+        "The node exits if one call into a plugin has used this much CPU time, or if an eviction "
+        "policy has slept this long. 0 disables the limit."),
     CONFIG_DEF("plugins", "slow", MS, plugins.slow_ms, "5ms", 0, DAY_MS,
         "A call into a plugin that uses more CPU time than this is counted and logged. 0 "
         "disables the check."),

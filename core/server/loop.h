@@ -133,6 +133,9 @@ static inline void loop_time(struct loop *loop)
     const uint64_t ms = uv_now(&loop->uv);
 
     STORE_RELAXED(loop->now_ms, clock_steady_ms(server_clock(loop->server), ms));
+    /* The line is shared, so it is written only when the time advances or has been set back. */
+    if (LOAD_RELAXED(loop->server->now_ms) - loop->now_ms > 1000)
+        STORE_RELAXED(loop->server->now_ms, loop->now_ms);
     loop->executor.now_ends_ns = (ms + 2) * 1000000; /* A whole millisecond is left at least. */
 }
 

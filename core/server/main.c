@@ -1,6 +1,7 @@
 /* This file has main() of the program loomcache. Depending on the command line, it runs a node,
  * checks or describes the configuration, lists the commands, probes a running node, or prints the
  * help or the version. */
+#include <dlfcn.h>
 #include <pthread.h>
 #include <stdio.h>
 
@@ -53,6 +54,19 @@ static void set_thread_stack_size(void)
     pthread_setattr_default_np(&attributes);
     pthread_attr_destroy(&attributes);
 }
+
+/* This definition replaces that of libc, so that it also covers the threads of plugins and their
+ * libraries. A sanitizer has its own. */
+#if !__has_feature(address_sanitizer) && !__has_feature(thread_sanitizer)
+LOOM_EXPORT int pthread_create(pthread_t *ret, const pthread_attr_t *attributes,
+                               void *(*run)(void *), void *arg)
+{
+    typeof(pthread_create) *create;
+
+    *(void **)&create = dlsym(RTLD_NEXT, "pthread_create");
+    return watchdog_create_thread(create, ret, attributes, run, arg);
+}
+#endif
 
 static int run_node(const struct config_args *args)
 {

@@ -41,7 +41,7 @@ enum module_stop {
     MODULE_STOPS
 };
 
-#define MODULE_FILTERS_MAX 2
+#define MODULE_FILTERS_MAX 3
 
 struct module {
     const char *name;

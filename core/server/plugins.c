@@ -5,7 +5,7 @@
 #include "core/base/log.h"
 #include "core/command/command_api.h"
 #include "core/plugin/builds.h"
-#include "core/plugin/preflight.h"
+#include "core/plugin/safety.h"
 #include "core/server/module.h"
 #include "core/server/sizing.h"
 #include "core/store/policy.h"
@@ -38,7 +38,7 @@ static int choose_policy(struct config *config, struct store_policy *ret, struct
         return 1;
     ret->settings = config_settings(config, PLUGIN_EVICTION, ret->plugin->name, &ret->n_settings);
     rc = plugin_check(ret->plugin, ret->settings, ret->n_settings, error);
-    return rc != 0 ? rc : preflight_run(ret->plugin, ret->settings, ret->n_settings, error);
+    return rc != 0 ? rc : SAFETY_CALL(check_plugin, config, ret->plugin, error);
 }
 
 int plugins_can_apply_policy(struct server *server, struct error *error)
@@ -109,10 +109,7 @@ int plugins_apply_node_wide(struct server *server, struct error *error)
  * passes no error, and needs no pre-flight check. */
 static int restart_plugin(struct server *server, const struct plugin *plugin, struct error *error)
 {
-    size_t n;
-    const struct option_setting *all =
-        config_settings(server->config, plugin->kind, plugin->name, &n);
-    int rc = error != NULL ? preflight_run(plugin, all, n, error) : 0;
+    int rc = error != NULL ? SAFETY_CALL(check_plugin, server->config, plugin, error) : 0;
 
     return rc != 0 ? rc : plugins_apply_node_wide(server, error);
 }
@@ -185,6 +182,7 @@ static void on_plugins_timer(uv_timer_t *timer)
     struct server *server = timer->data;
     uint32_t n = store_n_partitions(server->store), n_steps = 0;
 
+    server->plugin_now_ms = clock_unix_ms();
     if (__atomic_exchange_n(&server->plugins_changed, false, __ATOMIC_RELAXED))
         plugins_settle(server, &(struct error){0});
     for (uint32_t i = 0; i < n && n_steps < STEPS_PER_ITERATION; i++) {
@@ -199,7 +197,7 @@ static void on_plugins_timer(uv_timer_t *timer)
 
 static int open_commands(struct server *server, const struct plugin *plugin, struct error *error)
 {
-    const struct plugin_env env = {.partition = LOOM_NODE_WIDE, .now_ms = &server->plugin_now_ms};
+    const struct plugin_env env = {.partition = LOOM_NODE_WIDE, .now_ms = &server->now_ms};
     const struct loom_command_ops *ops = plugin->ops;
     struct plugin_instance *instance;
     size_t n;
@@ -219,7 +217,7 @@ int plugins_open(struct server *server, struct error *error)
     int rc = 0;
 
     control_thread = pthread_self();
-    server->plugin_now_ms = clock_unix_ms();
+    server->now_ms = server->plugin_now_ms = clock_unix_ms();
     for (size_t i = 0; rc == 0 && i < server->config->n_commands; i++)
         rc = open_commands(server, server->config->command_plugins[i], error);
     uv_timer_init(&server->uv, &server->plugins_timer);

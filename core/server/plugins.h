@@ -3,7 +3,7 @@
  *
  * A swap is a change of eviction.policy, discovery.plugin or exporter.plugins, so CONFIG SET,
  * PLUGIN SWAP and SIGHUP all use these functions. The setter loads the plugin, calls its
- * validate_options(), and runs a pre-flight check in a separate process (preflight.h). The new
+ * validate_options(), and runs a pre-flight check in a separate process (safety.h). The new
  * plugin is started before the setter returns, so a failure rolls the whole change back. The
  * control thread then moves the entries to a new eviction policy in steps (store/policy.h). Only
  * that thread can change the settings of discovery plugins and exporters, which live on it. */

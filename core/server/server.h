@@ -96,7 +96,8 @@ struct server {
     /* The number of modules that have yet to call server_loaded(). They increment it in
      * MODULE_OPEN. Other threads read it as a relaxed atomic. */
     uint32_t n_loading;
-    uint64_t plugin_now_ms; /* The current Unix time as node-wide plugins see it. */
+    /* The Unix time that plugins see. Those on the control thread have their own copy. */
+    uint64_t now_ms, plugin_now_ms;
     /* This member and the next four belong to plugins.c. */
     struct plugin_instance *command_plugins[CONFIG_COMMANDS_MAX];
     uint32_t n_command_plugins, next_to_swap;

@@ -4,14 +4,17 @@
 #include <errno.h>
 #include <signal.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "core/base/log.h"
+#include "core/plugin/safety.h"
 #include "core/plugin/slow.h"
 
 #define CHECK_INTERVAL_MS 250u
 #define PROBE_INTERVAL_NS 250000000u
 #define STUCK_NS 1000000000u
+#define SIGNAL_STACK_BYTES (64u << 10)
 #define PROBE_SIGNAL SIGURG /* SIGURG is used because debuggers pass it on without stopping. */
 
 enum answer { ANSWER_AWAITED, ANSWER_ADVANCED, ANSWER_IN_CORE, ANSWER_IN_PLUGIN };
@@ -20,16 +23,18 @@ struct watched_thread {
     struct watched_thread *next;
     pthread_t thread;
     clockid_t clock;
-    /* The monitored thread owns these members. The watchdog may read `where` once `answer` is
-     * ANSWER_IN_PLUGIN. */
-    uv_loop_t *uv;
+    const volatile uint8_t *policy_mark;
+    /* The monitored thread owns these members. The watchdog may read `plugin` and `where` once
+     * `answer` is ANSWER_IN_PLUGIN. */
+    uv_loop_t *uv; /* It is NULL for a thread without an event loop. */
+    const struct plugin *plugin;
     uint64_t loop_time_ms;
     uint32_t n_returns;
     char where[ATTRIBUTION_TEXT_BYTES];
     enum answer answer; /* The result of the last probe, accessed atomically. */
     struct slow_watch slow;
     /* The watchdog's lock protects the members below. */
-    bool is_probed;
+    bool is_probed, is_asleep;
     uint64_t probed_ns, step_ns, stuck_ns;
     char stuck_in[ATTRIBUTION_TEXT_BYTES];
 };
@@ -49,13 +54,18 @@ static thread_local struct watched_thread *watched;
 static void give_answer(struct watched_thread *t)
 {
     enum answer answer = ANSWER_ADVANCED;
+    /* Without an event loop, only the mark that the last probe has left identifies one call. */
+    bool is_same_call =
+        t->uv == NULL ? slow_marks[SLOW_POLICY] == SLOW_COUNTED
+                      : uv_now(t->uv) == t->loop_time_ms && attribution_n_returns == t->n_returns;
 
-    if (uv_now(t->uv) == t->loop_time_ms && attribution_n_returns == t->n_returns) {
-        const struct plugin *plugin = attribution_find(t->where);
-
-        answer = plugin != NULL ? ANSWER_IN_PLUGIN : ANSWER_IN_CORE;
+    if (is_same_call) {
+        t->plugin = attribution_find(t->where);
+        answer = t->plugin != NULL ? ANSWER_IN_PLUGIN : ANSWER_IN_CORE;
     }
-    t->loop_time_ms = uv_now(t->uv);
+    if (t->uv != NULL) t->loop_time_ms = uv_now(t->uv);
+    else if (slow_marks[SLOW_POLICY] == SLOW_BEGUN)
+        STORE_RELAXED(slow_marks[SLOW_POLICY], SLOW_COUNTED);
     t->n_returns = attribution_n_returns;
     __atomic_store_n(&t->answer, answer, __ATOMIC_RELEASE);
 }
@@ -79,18 +89,20 @@ static void take_answer(struct watched_thread *t, enum answer answer)
     bool was_stuck = t->stuck_ns >= STUCK_NS;
 
     t->is_probed = false;
+    /* A bundled policy sleeps only if memory is short, and it is not at fault then. */
+    if (answer == ANSWER_IN_PLUGIN && t->is_asleep && t->plugin->content_hash == 0)
+        answer = ANSWER_IN_CORE;
     t->stuck_ns = answer == ANSWER_IN_PLUGIN ? t->stuck_ns + t->step_ns : 0;
     if (t->stuck_ns < STUCK_NS) return;
     memcpy(t->stuck_in, t->where, sizeof t->stuck_in);
     if (!was_stuck)
-        LOG_WARN("plugin",
-                 "plugin call is stuck: %s has used %.1f s of CPU time and has failed to return",
-                 t->stuck_in, (double)t->stuck_ns / 1e9);
+        LOG_WARN("plugin", "plugin call is stuck: %s has failed to return for %.1f s", t->stuck_in,
+                 (double)t->stuck_ns / 1e9);
     if (watchdog.limit_ns == 0 || t->stuck_ns < watchdog.limit_ns) return;
     LOG_ERROR("plugin",
-              "plugin call exceeded plugins.watchdog: %s has used %.1f s of CPU time without "
-              "returning. Exiting. Restart the node without that plugin",
+              "plugin call exceeded plugins.watchdog: %s has not returned for %.1f s. Exiting",
               t->stuck_in, (double)t->stuck_ns / 1e9);
+    if (safety_hooks.blame != NULL) safety_hooks.blame(t->plugin);
     _exit(WATCHDOG_EXIT);
 }
 
@@ -106,8 +118,13 @@ static void check_thread(struct watched_thread *t)
 
     /* A thread that was last seen in a plugin is probed regardless of its CPU time, because it may
      * have returned and be idle. */
-    if (used_ns - t->probed_ns < PROBE_INTERVAL_NS && t->stuck_ns == 0) return;
+    bool is_in_policy = LOAD_RELAXED(*t->policy_mark) != SLOW_NO_CALL;
+    bool is_busy = t->uv != NULL && used_ns - t->probed_ns >= PROBE_INTERVAL_NS;
+
+    if (!is_busy && t->stuck_ns == 0 && !is_in_policy) return;
     t->step_ns = used_ns - t->probed_ns;
+    t->is_asleep = t->step_ns < PROBE_INTERVAL_NS / 100 && is_in_policy;
+    if (t->is_asleep) t->step_ns = PROBE_INTERVAL_NS;
     t->probed_ns = used_ns;
     t->is_probed = true;
     __atomic_store_n(&t->answer, ANSWER_AWAITED, __ATOMIC_RELEASE);
@@ -136,7 +153,6 @@ int watchdog_start(uint32_t limit_ms, uint32_t slow_ms, struct error *error)
     struct sigaction action = {.sa_handler = on_probe_signal, .sa_flags = SA_RESTART};
 
     sigfillset(&action.sa_mask); /* A plugin's signal handler might leave with a longjmp(). */
-    attribution_install_crash_handler();
     sigaction(PROBE_SIGNAL, &action, NULL);
     watchdog.limit_ns = limit_ms * 1000000ull;
     watchdog.slow_ms = slow_ms;
@@ -157,25 +173,90 @@ void watchdog_stop(void)
     if (was_running) pthread_join(watchdog.thread, NULL);
 }
 
-void watchdog_run(uv_loop_t *uv)
+static void watch_begin(struct watched_thread *t)
 {
-    struct watched_thread self = {.thread = pthread_self(), .uv = uv, .answer = ANSWER_ADVANCED};
+    t->thread = pthread_self();
+    t->answer = ANSWER_ADVANCED;
+    t->policy_mark = &slow_marks[SLOW_POLICY];
+    pthread_getcpuclockid(t->thread, &t->clock);
+    watched = t;
+    pthread_mutex_lock(&watchdog.lock);
+    t->next = watchdog.first;
+    watchdog.first = t;
+    pthread_mutex_unlock(&watchdog.lock);
+}
+
+static void watch_end(struct watched_thread *t)
+{
     struct watched_thread **at = &watchdog.first;
 
-    pthread_getcpuclockid(self.thread, &self.clock);
-    slow_open(&self.slow, watchdog.slow_ms, PROBE_SIGNAL);
-    watched = &self;
     pthread_mutex_lock(&watchdog.lock);
-    self.next = watchdog.first;
-    watchdog.first = &self;
-    pthread_mutex_unlock(&watchdog.lock);
-    uv_run(uv, UV_RUN_DEFAULT);
-    pthread_mutex_lock(&watchdog.lock);
-    while (*at != &self) at = &(*at)->next;
-    *at = self.next;
+    while (*at != NULL && *at != t) at = &(*at)->next;
+    if (*at != NULL) *at = t->next;
     pthread_mutex_unlock(&watchdog.lock);
     watched = NULL;
+}
+
+void watchdog_run(uv_loop_t *uv)
+{
+    struct watched_thread self = {.uv = uv};
+
+    if (watched != NULL) watch_end(watched);
+    slow_open(&self.slow, watchdog.slow_ms, PROBE_SIGNAL);
+    watch_begin(&self);
+    uv_run(uv, UV_RUN_DEFAULT);
+    watch_end(&self);
     slow_close(&self.slow);
+}
+
+struct watched_start {
+    char signal_stack[SIGNAL_STACK_BYTES];
+    void *(*run)(void *arg), *arg;
+    struct watched_thread thread;
+};
+
+static void end_watched(void *arg)
+{
+    struct watched_start *start = arg;
+
+    watch_end(&start->thread);
+    sigaltstack(&(stack_t){.ss_flags = SS_DISABLE}, NULL);
+    munmap(start, sizeof *start);
+}
+
+static void *run_watched(void *arg)
+{
+    struct watched_start *start = arg;
+    sigset_t faults;
+
+    /* The kernel kills the process without a handler if the thread has blocked such a signal. */
+    sigemptyset(&faults);
+    for (const int *n = (int[]){SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, 0}; *n != 0; n++)
+        sigaddset(&faults, *n);
+    pthread_sigmask(SIG_UNBLOCK, &faults, NULL);
+    sigaltstack(&(stack_t){.ss_sp = start->signal_stack, .ss_size = SIGNAL_STACK_BYTES}, NULL);
+    watch_begin(&start->thread);
+    pthread_cleanup_push(end_watched, start);
+    start->arg = start->run(start->arg);
+    arg = start->arg;
+    pthread_cleanup_pop(true);
+    return arg;
+}
+
+int watchdog_create_thread(typeof(pthread_create) *create, pthread_t *ret,
+                           const pthread_attr_t *attributes, void *(*run)(void *), void *arg)
+{
+    /* The allocator itself may start a thread, and untouched pages cost nothing. */
+    struct watched_start *start =
+        mmap(NULL, sizeof *start, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+
+    if (start == MAP_FAILED) return EAGAIN;
+    start->run = run;
+    start->arg = arg;
+    int rc = create(ret, attributes, run_watched, start);
+
+    if (rc != 0) munmap(start, sizeof *start);
+    return rc;
 }
 
 bool watchdog_is_stuck(char ret[ATTRIBUTION_TEXT_BYTES])

@@ -9,8 +9,8 @@
  * because the thread holds a lock that no other thread can release. The same threads are monitored
  * for slow calls (core/plugin/slow.h).
  *
- * The threads of a storage backend are not monitored. They may block, and they serve no
- * connections. */
+ * Other threads may block, so they are probed only inside an eviction policy, as during recovery.
+ * A policy must never sleep, so that time counts too. */
 #ifndef CORE_SERVER_WATCHDOG_H
 #define CORE_SERVER_WATCHDOG_H
 
@@ -26,6 +26,10 @@ int watchdog_start(uint32_t limit_ms, uint32_t slow_ms, struct error *error);
 void watchdog_stop(void);
 /* watchdog_run() calls uv_run() until the loop ends, and monitors the calling thread meanwhile. */
 void watchdog_run(uv_loop_t *uv);
+/* watchdog_create_thread() starts a thread with create(). The thread is monitored, and has an
+ * alternate signal stack, on which a stack overflow can be reported. [any-thread] */
+int watchdog_create_thread(typeof(pthread_create) *create, pthread_t *ret,
+                           const pthread_attr_t *attributes, void *(*run)(void *), void *arg);
 /* watchdog_is_stuck() returns true if a thread has been in one plugin call for more than a second.
  * It then writes a description of that call to ret. [any-thread] */
 bool watchdog_is_stuck(char ret[ATTRIBUTION_TEXT_BYTES]);

@@ -1,2 +1,2 @@
 loom_internal_plugin(ORDER 120 ABOUT "Connection and server commands: PING, CLIENT, CONFIG, PLUGIN."
-    REQUIRED NEEDS disk keyspace acl LIBS PkgConfig::JANSSON)
+    REQUIRED NEEDS plugin_safety disk keyspace acl LIBS PkgConfig::JANSSON)

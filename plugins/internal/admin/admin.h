@@ -32,7 +32,8 @@ struct admin {
     struct admin_socket socket;
     struct control_queue control;
     struct apply_jobs jobs;
-    uv_signal_t hangup; /* hangup.data points to the server while SIGHUP is handled. */
+    uv_signal_t hangup;            /* hangup.data points to the server while SIGHUP is handled. */
+    struct control_job hangup_job; /* Its run() is NULL unless it is queued. */
     bool has_pid_file;
 };
 

@@ -14,6 +14,7 @@
 
 #include "core/base/text.h"
 #include "core/server/server.h"
+#include "plugins/internal/admin/control.h"
 #include "plugins/internal/common/protection.h"
 
 #define APPLY_FORMAT "\3" /* It differs from the formats of the plugin's other surveys. */
@@ -57,15 +58,15 @@ struct apply_outcome {
 };
 
 struct apply_jobs {
-    uv_async_t wake;
-    bool is_open;
     uint64_t n_queued, n_done; /* Job number n is in all[n % APPLY_JOBS_MAX]. */
     struct apply_job {
+        struct control_job job; /* This member must be first, because the functions cast it. */
         uint64_t id;
         enum client_route route;
         bool is_reload;
         struct text question;
-        struct apply_outcome outcome;
+        /* The control thread fills in next_outcome without the lock. */
+        struct apply_outcome outcome, next_outcome;
     } all[APPLY_JOBS_MAX];
 };
 
@@ -76,8 +77,7 @@ bool apply_question_parse(struct loom_slice bytes, struct apply_question *ret);
 /* apply_surveyed() answers the surveys of LOOM.APPLY on each node. [any I/O thread] */
 void apply_surveyed(struct server *server, struct loom_slice question, struct text *answer);
 
-/* These functions are hooks of the module. Closing drops all jobs. [control] */
-int apply_jobs_open(struct server *server, struct error *error);
+/* apply_jobs_close() drops all jobs. Call it after control_close(). [control] */
 void apply_jobs_close(struct server *server);
 
 /* apply_find_setting() returns the setting that has this LoomCache or Redis name, or NULL. It needs

@@ -66,22 +66,21 @@ static void on_reload_message(void *outcome, enum loom_log_level level, const ch
                 message);
 }
 
-static void run_set_job(struct server *server, const char *cause, const struct audit_event *client,
-                        const struct config_pair *pair, struct apply_outcome *ret)
+static void run_set_job(struct server *server, const struct config_pair *pair,
+                        struct apply_outcome *ret)
 {
     struct error error;
     size_t at;
 
-    /* The setter's own record has the name and the value. */
-    if (!audit_report(server, client, "%s", cause)) outcome_add(ret, APPLY_REFUSED, AUDIT_REFUSAL);
-    else if (config_set(server->config, pair, 1, &at, &error) != 0)
+    if (config_set(server->config, pair, 1, &at, &error) != 0)
         outcome_add(ret, APPLY_REFUSED, error.text);
-    if (plugins_settle(server, &error) != 0) outcome_add(ret, APPLY_REFUSED, error.text);
+    if (!preflight_is_waiting() && plugins_settle(server, &error) != 0)
+        outcome_add(ret, APPLY_REFUSED, error.text);
 }
 
-static void run_job(struct server *server, const struct apply_question *q, enum client_route route,
-                    struct apply_outcome *ret)
+static void run_job(struct server *server, const struct apply_question *q, struct apply_job *job)
 {
+    struct apply_outcome *ret = &job->next_outcome;
     struct audit_event client = {AUDIT_CONFIG, AUDIT_ACCEPTED, .user = q->user,
                                  .from = q->address.data};
     uint64_t n_earlier_swaps = control_swaps(server);
@@ -96,47 +95,40 @@ static void run_job(struct server *server, const struct apply_question *q, enum 
                  q->sender.data);
         outcome_add(ret, APPLY_REFUSED, cause);
     } else if (q->action == APPLY_RELOAD) {
-        reload_run(server, cause, &client, &(struct reload_listener){on_reload_message, ret});
+        reload_run(server, &job->job, cause, &client,
+                   &(struct reload_listener){on_reload_message, ret});
+    } else if (!job->job.is_repeated && !audit_report(server, &client, "%s", cause)) {
+        /* The setter's own record has the name and the value. */
+        outcome_add(ret, APPLY_REFUSED, AUDIT_REFUSAL);
     } else {
-        run_set_job(
-            server, cause, &client,
-            &(struct config_pair){q->name, q->value, protection_is_lifted(server->config, route)},
-            ret);
+        bool is_privileged = protection_is_lifted(server->config, job->route);
+
+        run_set_job(server, &(struct config_pair){q->name, q->value, is_privileged}, ret);
     }
     if (control_swaps(server) != n_earlier_swaps) ret->discovery_swap = control_swaps(server);
 }
 
-/* Only one job runs in each iteration of the loop, because the thread also serves the probes. */
-static void on_jobs_wake(uv_async_t *wake)
+static void attempt_apply_job(struct server *server, struct control_job *control)
 {
-    struct server *server = wake->data;
-    struct apply_jobs *jobs = &admin_of(server)->jobs;
-    struct apply_job *job = &jobs->all[jobs->n_done % APPLY_JOBS_MAX];
-    struct apply_outcome outcome = {0};
+    struct apply_job *job = (struct apply_job *)control;
     struct apply_question question;
 
-    pthread_mutex_lock(&jobs_lock);
-    bool has_job = jobs->n_done < jobs->n_queued;
-
-    pthread_mutex_unlock(&jobs_lock);
-    if (!has_job || !apply_question_parse(text_bytes(&job->question), &question)) return;
-    run_job(server, &question, job->route, &outcome);
-    pthread_mutex_lock(&jobs_lock);
-    job->outcome = outcome;
-    jobs->n_done++;
-    pthread_mutex_unlock(&jobs_lock);
-    uv_async_send(wake);
+    text_free(&job->next_outcome.messages);
+    job->next_outcome = (struct apply_outcome){0};
+    if (apply_question_parse(text_bytes(&job->question), &question))
+        run_job(server, &question, job);
 }
 
-int apply_jobs_open(struct server *server, struct error *error)
+static void end_apply_job(struct server *server, struct control_job *control)
 {
-    struct apply_jobs *jobs = &admin_of(server)->jobs;
+    struct apply_job *job = (struct apply_job *)control;
 
-    if (uv_async_init(&server->uv, &jobs->wake, on_jobs_wake) != 0)
-        return error_set(error, LOOM_E_IO, "cannot create a handle for the control thread");
-    jobs->wake.data = server;
-    jobs->is_open = true;
-    return 0;
+    if (!admin_of(server)->control.is_open)
+        outcome_add(&job->next_outcome, APPLY_REFUSED, "the member is stopping");
+    pthread_mutex_lock(&jobs_lock);
+    job->outcome = job->next_outcome;
+    admin_of(server)->jobs.n_done++;
+    pthread_mutex_unlock(&jobs_lock);
 }
 
 void apply_jobs_close(struct server *server)
@@ -144,8 +136,6 @@ void apply_jobs_close(struct server *server)
     struct apply_jobs *jobs = &admin_of(server)->jobs;
 
     pthread_mutex_lock(&jobs_lock);
-    if (jobs->is_open) uv_close((uv_handle_t *)&jobs->wake, NULL);
-    jobs->is_open = false;
     for (size_t i = 0; i < APPLY_JOBS_MAX; i++) job_free(&jobs->all[i]);
     pthread_mutex_unlock(&jobs_lock);
 }
@@ -153,22 +143,29 @@ void apply_jobs_close(struct server *server)
 /* ---- answering ------------------------------------------------------------------------------- */
 
 /* queue_job() returns NULL, or the reason why the job cannot be queued. */
-static const char *queue_job(struct apply_jobs *jobs, const struct apply_question *q,
+static const char *queue_job(struct server *server, const struct apply_question *q,
                              struct loom_slice question)
 {
+    struct apply_jobs *jobs = &admin_of(server)->jobs;
     struct apply_job *job = &jobs->all[jobs->n_queued % APPLY_JOBS_MAX];
     struct text copy = {0};
 
-    if (!jobs->is_open) return "the member is stopping";
     if (jobs->n_queued - jobs->n_done == APPLY_JOBS_MAX)
         return "too many earlier changes are still running. Try again";
     text_add_bytes(&copy, question.data, question.len);
     if (copy.failed) return "out of memory";
     job_free(job);
-    *job = (struct apply_job){
-        q->id, apply_asking_route, q->action == APPLY_RELOAD, copy, {.result = APPLY_RUNNING}};
+    *job = (struct apply_job){.job = {.run = attempt_apply_job, .done = end_apply_job},
+                              .id = q->id,
+                              .route = apply_asking_route,
+                              .is_reload = q->action == APPLY_RELOAD,
+                              .question = copy,
+                              .outcome.result = APPLY_RUNNING};
+    if (!control_submit(server, &job->job)) {
+        job_free(job);
+        return "the member is stopping";
+    }
     jobs->n_queued++;
-    uv_async_send(&jobs->wake);
     return NULL;
 }
 
@@ -218,7 +215,7 @@ void apply_surveyed(struct server *server, struct loom_slice question, struct te
     } else {
         pthread_mutex_lock(&jobs_lock);
         if (q.action == APPLY_RESULT) result = report_job(server, jobs, q.id, answer);
-        else refusal = queue_job(jobs, &q, question);
+        else refusal = queue_job(server, &q, question);
         pthread_mutex_unlock(&jobs_lock);
     }
     if (refusal != NULL) text_add_bytes(answer, refusal, strlen(refusal) + 1);

@@ -19,7 +19,6 @@
 #include "plugins/internal/acl/unconfirmed.h"
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/admin/config_get.h"
-#include "plugins/internal/common/may_defer.h"
 
 /* ---- GET ------------------------------------------------------------------------------------- */
 
@@ -119,11 +118,10 @@ void config_pair_translate(const struct call *call, struct config_pair *pair,
 /* set_pairs_from() implements CONFIG SET for the words from argv[first] on. */
 static void set_pairs_from(struct call *call, uint32_t first, unsigned flags)
 {
-    size_t n = (call->argc - first) / 2, at = 0;
+    size_t n = (call->argc - first) / 2;
     struct config_pair *pairs;
     struct own_setting own[2];
-    struct error error = {0};
-    int code;
+    struct control_result r;
 
     if (n == 0 || (call->argc - first) % 2 != 0) {
         call_syntax_error(call);
@@ -140,16 +138,12 @@ static void set_pairs_from(struct call *call, uint32_t first, unsigned flags)
         pairs[i] = (struct config_pair){call->argv[first + 2 * i], call->argv[first + 1 + 2 * i],
                                         is_privileged};
     for (size_t i = 0; i < n; i++) config_pair_translate(call, &pairs[i], own);
-    bool sets_discovery = control_sets_discovery(pairs, n);
-    uint64_t n_swaps = control_swaps(server_of(call));
-
-    if (sets_discovery && !requests_may_defer(call))
-        code = error_set(&error, LOOM_E_STATE, "change the settings of discovery outside MULTI");
-    else code = control_set(server_of(call), pairs, n, &at, &error);
-    if (code == 0 && sets_discovery) control_reply(call, n_swaps);
-    else if (code == 0) reply_ok(call->reply);
-    else if (code == CONFIG_E_AGREEMENT) admin_settings()->change(call, pairs, n, flags);
-    else reply_refused(call, call->argv[first + 2 * (at < n ? at : n - 1)], code, &error);
+    if (control_set(call, pairs, n, &r)) {
+        if (r.rc == 0 && control_sets_discovery(pairs, n)) control_reply(call, r.n_earlier_swaps);
+        else if (r.rc == 0) reply_ok(call->reply);
+        else if (r.rc == CONFIG_E_AGREEMENT) admin_settings()->change(call, pairs, n, flags);
+        else reply_refused(call, call->argv[first + 2 * (r.at < n ? r.at : n - 1)], r.rc, &r.error);
+    }
     mem_free(MEM_CONFIG, pairs);
 }
 
@@ -157,39 +151,35 @@ static void run_set(struct call *call) { set_pairs_from(call, 2, 0); }
 
 /* ---- RESET and FORCE ------------------------------------------------------------------------- */
 
-struct reset_keys {
-    bool is_named[CONFIG_KEYS_MAX];
-    bool is_all, is_privileged;
-};
-
-/* reset_local() runs on the control thread, because it may restart an exporter or discovery. */
-static int reset_local(struct config *config, void *arg, struct error *error)
+/* reset_local() resets the named settings, or all of them for an empty name. */
+static int reset_local(struct config *config, const struct config_pair *names, size_t n_names,
+                       size_t *ret_at, struct error *error)
 {
-    struct reset_keys *keys = arg;
     struct config_pair pairs[CONFIG_KEYS_MAX];
-    struct config_key *key;
-    size_t n = 0, at;
+    struct config_key *key, *keys[CONFIG_KEYS_MAX];
+    size_t n = 0;
 
     config_lock(config);
     for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++) {
-        keys->is_named[i] |=
-            keys->is_all && !key->def.secret && (key->def.apply != NULL || key->plugin != NULL);
-        keys->is_named[i] &= key->origin == CONFIG_FROM_CLIENT && key->def.section != NULL;
-        if (keys->is_named[i])
-            pairs[n++] = (struct config_pair){slice_of_text(key->name), slice_of_text(key->loaded),
-                                              keys->is_privileged};
-    }
-    int rc = n > 0 ? config_set(config, pairs, n, &at, error) : 0;
+        bool is_named = names->name.len == 0 && !key->def.secret &&
+                        (key->def.apply != NULL || key->plugin != NULL);
 
-    for (size_t i = 0; rc == 0 && (key = config_key_at(config, i)) != NULL; i++)
-        if (keys->is_named[i]) key->origin = key->loaded_origin;
+        for (size_t k = 0; k < n_names; k++) is_named |= slice_is(names[k].name, key->name);
+        if (!is_named || key->origin != CONFIG_FROM_CLIENT || key->def.section == NULL) continue;
+        keys[n] = key;
+        pairs[n++] = (struct config_pair){slice_of_text(key->name), slice_of_text(key->loaded),
+                                          names->is_privileged};
+    }
+    int rc = n > 0 ? config_set(config, pairs, n, ret_at, error) : 0;
+
+    for (size_t i = 0; rc == 0 && i < n; i++) keys[i]->origin = keys[i]->loaded_origin;
     config_unlock(config);
     return rc;
 }
 
-/* sort_names() puts the local keys into *local, and returns the number of the other names, which it
- * puts into `others`. It needs the lock. */
-static size_t sort_names(const struct call *call, uint32_t first, struct reset_keys *local,
+/* sort_names() puts the names of the local keys into `local`, and returns the number of the other
+ * names, which it puts into `others`. It needs the lock. */
+static size_t sort_names(const struct call *call, uint32_t first, struct config_pair *local,
                          struct config_pair *others)
 {
     const struct config *config = server_of(call)->config;
@@ -204,7 +194,8 @@ static size_t sort_names(const struct call *call, uint32_t first, struct reset_k
 
         if (key == NULL) others[n++] = (struct config_pair){call->argv[i], slice_of("", 0), false};
         else if (!config_needs_agreement(config, key))
-            local->is_named[key - config_key_at(config, 0)] = true;
+            *local++ = (struct config_pair){slice_of_text(*key->name ? key->name : "-"),
+                                            slice_of("", 0), admin_is_privileged(call)};
         else
             others[n++] =
                 (struct config_pair){slice_of_text(key->name), slice_of_text(key->name), false};
@@ -216,17 +207,18 @@ static void reset_names_from(struct call *call, uint32_t first, unsigned flags)
 {
     struct server *server = server_of(call);
     size_t n = call->argc - first;
-    struct config_pair *others = mem_alloc(MEM_CONFIG, (n + 1) * sizeof *others);
-    struct reset_keys local = {.is_all = n == 0, .is_privileged = admin_is_privileged(call)};
-    uint64_t n_swaps = control_swaps(server);
-    struct error error;
+    struct config_pair *others = mem_alloc(MEM_CONFIG, (2 * n + 1) * sizeof *others);
+    struct control_result r;
 
     if (others == NULL) {
         call_failed(call, LOOM_E_NOMEM);
         return;
     }
+    struct config_pair *local = others + n;
+
+    *local = (struct config_pair){slice_of("", 0), slice_of("", 0), admin_is_privileged(call)};
     config_lock(server->config);
-    size_t n_others = sort_names(call, first, &local, others);
+    size_t n_others = sort_names(call, first, local, others);
     bool is_agreed = n_others == n && config_is_clustered(server->config);
 
     if (is_agreed) admin_settings()->change(call, others, n, flags | SETTINGS_RESET);
@@ -235,10 +227,12 @@ static void reset_names_from(struct call *call, uint32_t first, unsigned flags)
     else if (n_others > 0)
         call_error(call, "cannot reset local and cluster-wide settings together. Use two commands");
     config_unlock(server->config);
+    if (!is_agreed && n_others == 0 &&
+        control_run(call, &(struct control_change){reset_local, local, n + (n == 0), true}, &r)) {
+        if (r.rc == 0) control_reply(call, r.n_earlier_swaps);
+        else call_error(call, "%s", r.error.text);
+    }
     mem_free(MEM_CONFIG, others);
-    if (is_agreed || n_others > 0) return;
-    if (control_run(server, reset_local, &local, &error) == 0) control_reply(call, n_swaps);
-    else call_error(call, "%s", error.text);
 }
 
 static void run_config_reset(struct call *call) { reset_names_from(call, 2, 0); }

@@ -119,14 +119,8 @@ static void reply_hello(struct call *call)
     struct reply *reply = call->reply;
     enum client_mode mode = client_view_mode(call);
     bool has_role = mode != CLIENT_MODE_SENTINEL;
-    struct config *config = server_of(call)->config;
-    char zone[64];
-
-    config_lock(config); /* Discovery may change the zone. */
-    const struct config_key *key = config_find(config, "node.zone");
-    bool has_zone = key != NULL && snprintf(zone, sizeof zone, "%s", key->text) > 0;
-
-    config_unlock(config);
+    char zone[DISCOVERY_ZONE_BYTES];
+    bool has_zone = *discovery_zone(server_of(call), zone) != '\0';
 
     reply_map(reply, 6 + has_role + has_zone);
     reply_pair_text(reply, "server", "loomcache");

@@ -15,6 +15,7 @@
 #include "core/server/cmd_defs.h"
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/common/reply_helpers.h"
+#include "plugins/internal/plugin_safety/libraries.h"
 
 #define SWAP_OPTIONS_MAX 32u
 
@@ -208,12 +209,14 @@ static int check_started(const struct config *config, const char *file, struct e
 }
 
 /* load_file() also adds the file to plugins.load, so that CONFIG REWRITE saves it. */
-static int load_file(struct config *config, void *arg, struct error *error)
+static int load_file(struct config *config, const struct config_pair *pair, size_t n_pairs,
+                     size_t *ret_at, struct error *error)
 {
-    const char *file = arg;
+    const char *file = pair->name.data;
     char files[OPTION_TEXT_MAX + OPTION_KEY_MAX * 2 + 2];
     int rc = 0;
 
+    (void)n_pairs, (void)ret_at;
     config_lock(config);
     struct config_key *key = config_find(config, "plugins.load");
     bool is_new = !option_lists_word(key->text, file);
@@ -223,7 +226,9 @@ static int load_file(struct config *config, void *arg, struct error *error)
         rc = error_wrap(error, "cannot add %s to [plugins] load", file);
     if (rc == 0) rc = registry_load(config->registry, file, error);
     if (rc == 0) rc = config_adopt_plugins(config, error);
-    if (rc == 0) rc = config_settle_builds(config, config_renew_file(config, file, error), error);
+    if (rc == 0) rc = config_renew_file(config, file, error);
+    if (rc == 0) rc = config_foresee(config, NULL, 0, error);
+    rc = config_settle_builds(config, rc, error);
     if (rc == 0 && is_new && (rc = config_correct_text(config, key->name, files, error)) == 0)
         key->origin = CONFIG_FROM_CLIENT;
     if (rc == 0) rc = check_started(config, file, error);
@@ -234,85 +239,86 @@ static int load_file(struct config *config, void *arg, struct error *error)
 static void run_plugin_load(struct call *call)
 {
     char file[OPTION_KEY_MAX * 2];
-    struct error error = {0};
+    struct control_result r;
 
     if (!take_word(call, 2, file)) return;
-    if (control_run(server_of(call), load_file, file, &error) == 0) reply_ok(call->reply);
-    else call_error(call, "%s", error.text);
+    const struct config_pair pair = {slice_of_text(file), slice_of("", 0), false};
+
+    if (!control_run(call, &(struct control_change){load_file, &pair, 1, true}, &r)) return;
+    if (r.rc == 0) reply_ok(call->reply);
+    else call_error(call, "%s", r.error.text);
 }
 
-/* The pairs of a swap. The last one selects the plugin. */
-struct swap_pairs {
-    struct config_pair *all;
-    size_t n, *ret_at;
-};
-
-/* set_node_wide() adds an exporter to the others, and renews only the named plugin. */
-static int set_node_wide(struct config *config, void *arg, struct error *error)
+/* set_plugin() applies a plugin's options and the last pair, which selects it, as one change. It
+ * adds an exporter to the others, and renews only the named plugin. */
+static int set_plugin(struct config *config, const struct config_pair *given, size_t n,
+                      size_t *ret_at, struct error *error)
 {
-    const struct swap_pairs *pairs = arg;
-    struct config_pair *choice = &pairs->all[pairs->n - 1];
+    struct config_pair pairs[SWAP_OPTIONS_MAX + 1], *choice = &pairs[n - 1];
+    const char *name = given[n - 1].value.data;
+    const struct plugin *plugin;
     char names[OPTION_TEXT_MAX];
 
+    memcpy(pairs, given, n * sizeof *pairs);
+    *ret_at = n - 1;
     config_lock(config);
-    const char *listed = config->exporter.plugins, *name = choice->value.data;
+    enum plugin_kind kind = config_kind_selected(config_find(config, choice->name.data));
+    const char *listed = config->exporter.plugins;
     bool is_new = !option_lists_word(listed, name);
-    int rc = config_renew_named(config, choice, error);
+    int rc = config_load_plugin(
+        config, kind, kind == PLUGIN_EVICTION ? config_policy_plugin(name) : name, &plugin, error);
 
+    /* A swap to the running plugin asks for its new code, even if its own file is the same. */
+    if (rc == 0 && !registry_is_outdated(plugin)) rc = libraries_check(plugin, error);
+    if (rc == 0) rc = config_renew_named(config, choice, error);
     snprintf(names, sizeof names, "%s%s%s", listed, is_new && *listed != '\0' ? "," : "",
              is_new ? name : "");
-    if (slice_is(choice->name, "exporter.plugins")) choice->value = slice_of_text(names);
-    if (rc == 0) rc = config_set_loaded(config, pairs->all, pairs->n, pairs->ret_at, error);
+    if (kind == PLUGIN_EXPORTER) choice->value = slice_of_text(names);
+    if (rc == 0) rc = config_set_loaded(config, pairs, n, ret_at, error);
     config_unlock(config);
     return rc;
 }
 
-/* swap_plugin() sets the plugin's options and the setting that selects it in one atomic CONFIG
- * SET. `options` has n_words words, which are alternately a key and a value. With
- * CONFIG_E_AGREEMENT, the cluster plugin has taken the command over. */
-static int swap_plugin(struct call *call, enum plugin_kind kind, const char *name,
-                       const struct loom_slice *options, uint32_t n_words, struct error *error)
+/* swap_plugin() takes the options from the call's words after the name. */
+static void swap_plugin(struct call *call, enum plugin_kind kind, const char *name)
 {
     static const char *const choosers[PLUGIN_KINDS] = {[PLUGIN_EVICTION] = "eviction.policy",
                                                        [PLUGIN_DISCOVERY] = "discovery.plugin",
                                                        [PLUGIN_EXPORTER] = "exporter.plugins"};
-    struct config *config = server_of(call)->config;
     struct config_pair pairs[SWAP_OPTIONS_MAX + 1];
     char keys[SWAP_OPTIONS_MAX][CONFIG_NAME_MAX];
-    const struct plugin *plugin = NULL;
-    size_t n = 0, at = SWAP_OPTIONS_MAX;
+    struct control_result r;
+    size_t n = 0;
 
-    if (choosers[kind] == NULL)
-        return error_set(
-            error, LOOM_E_UNSUPPORTED,
+    if (choosers[kind] == NULL) {
+        call_error(
+            call,
             "the %s cannot be swapped at run time: set it in the configuration file and restart",
             plugin_kind_noun(kind));
-    config_lock(config);
-    int rc = config_load_plugin(
-        config, kind, kind == PLUGIN_EVICTION ? config_policy_plugin(name) : name, &plugin, error);
-
-    config_unlock(config);
-    for (uint32_t i = 0; rc == 0 && i < n_words; i += 2, n++) {
-        snprintf(keys[n], sizeof keys[n], "%s.%.*s", plugin->section,
-                 CMD_SHOWN(options[i], OPTION_KEY_MAX));
-        pairs[n] =
-            (struct config_pair){slice_of_text(keys[n]), options[i + 1], admin_is_privileged(call)};
+        return;
+    }
+    for (uint32_t i = 4; i < call->argc; i += 2, n++) {
+        snprintf(keys[n], sizeof keys[n], "%s.%s.%.*s", plugin_kind_name(kind),
+                 kind == PLUGIN_EVICTION ? config_policy_plugin(name) : name,
+                 CMD_SHOWN(call->argv[i], OPTION_KEY_MAX));
+        pairs[n] = (struct config_pair){slice_of_text(keys[n]), call->argv[i + 1],
+                                        admin_is_privileged(call)};
     }
     pairs[n++] = (struct config_pair){slice_of_text(choosers[kind]), slice_of_text(name), false};
-    if (rc == 0 && kind == PLUGIN_EVICTION) rc = config_set(config, pairs, n, &at, error);
-    else if (rc == 0)
-        rc =
-            control_run(server_of(call), set_node_wide, &(struct swap_pairs){pairs, n, &at}, error);
-    if (rc != 0 && at + 1 < n) error_wrap(error, "%s", keys[at]);
-    if (rc == CONFIG_E_AGREEMENT) admin_settings()->change(call, pairs, n, SETTINGS_REPEATED);
-    return rc;
+    if (!control_run(call, &(struct control_change){set_plugin, pairs, n, kind != PLUGIN_EVICTION},
+                     &r))
+        return;
+    if (r.rc == CONFIG_E_AGREEMENT) admin_settings()->change(call, pairs, n, SETTINGS_REPEATED);
+    else if (r.rc == 0 && kind == PLUGIN_DISCOVERY) control_reply(call, r.n_earlier_swaps);
+    else if (r.rc == 0) reply_ok(call->reply);
+    else if (r.at + 1 < n) call_error(call, "%s: %s", keys[r.at], r.error.text);
+    else call_error(call, "%s", r.error.text);
 }
 
 static void run_plugin_swap(struct call *call)
 {
     char kind_name[OPTION_KEY_MAX * 2], name[OPTION_KEY_MAX * 2];
     enum plugin_kind kind;
-    struct error error = {0};
 
     if (!take_word(call, 2, kind_name) || !take_word(call, 3, name)) return;
     for (char *c = kind_name; *c != '\0'; c++) *c = (char)tolower((unsigned char)*c);
@@ -325,12 +331,7 @@ static void run_plugin_swap(struct call *call)
                    SWAP_OPTIONS_MAX);
         return;
     }
-    uint64_t n_swaps = control_swaps(server_of(call));
-    int rc = swap_plugin(call, kind, name, call->argv + 4, n_words, &error);
-
-    if (rc == 0 && kind == PLUGIN_DISCOVERY) control_reply(call, n_swaps);
-    else if (rc == 0) reply_ok(call->reply);
-    else if (rc != CONFIG_E_AGREEMENT) call_error(call, "%s", error.text);
+    swap_plugin(call, kind, name);
 }
 
 /* These commands are not allowed in MULTI, because the configuration lock must be taken before

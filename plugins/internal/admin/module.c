@@ -12,7 +12,6 @@ static int admin_attach(struct server *server, struct error *error)
 {
     int rc = control_open(server, error);
 
-    if (rc == 0) rc = apply_jobs_open(server, error);
     return rc != 0 ? rc : reload_watch_signal(server, error);
 }
 
@@ -53,7 +52,8 @@ const struct module admin_module = {
              [MODULE_CLOSE] = launcher_remove_pid},
     .reload = unused_settings_log,
     .tick = pause_tick,
-    .filters = {&pause_filter, &admin_socket_filter},
+    .client_closed = control_client_closed,
+    .filters = {&pause_filter, &admin_socket_filter, &control_filter},
     .surveyed = admin_surveyed,
     .statistics =
         (const struct statistics_source[]){{STATISTICS_MODULES, .report = admin_report_modules},

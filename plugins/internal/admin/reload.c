@@ -14,12 +14,13 @@ static void notify_listener(const struct reload_listener *listener, enum loom_lo
 
 static void log_reload(void *listener, enum loom_log_level level, const char *message)
 {
+    if (preflight_is_waiting()) return; /* The next attempt has the true messages. */
     LOG_AT(level, "config", "%s", message);
     notify_listener(listener, level, message);
 }
 
-void reload_run(struct server *server, const char *cause, const struct audit_event *client,
-                struct reload_listener *listener)
+void reload_run(struct server *server, const struct control_job *job, const char *cause,
+                const struct audit_event *client, struct reload_listener *listener)
 {
     struct audit_event event = client != NULL ? *client : (struct audit_event){0};
     struct error error;
@@ -31,10 +32,12 @@ void reload_run(struct server *server, const char *cause, const struct audit_eve
     config_lock(server->config);
     if (server_apply_log(server, &error) != 0) log_reload(listener, LOOM_LOG_ERROR, error.text);
     config_unlock(server->config);
-    if (!audit_report(server, &event, "%s: reloading the configuration", cause)) {
+    if (!job->is_repeated &&
+        !audit_report(server, &event, "%s: reloading the configuration", cause)) {
         log_reload(listener, LOOM_LOG_ERROR,
                    "configuration reload refused: " AUDIT_REFUSAL ". Nothing was changed");
     } else if (config_reload(server->config, log_reload, listener, &error) != 0) {
+        if (preflight_is_waiting()) return;
         snprintf(message, sizeof message, "configuration reload failed: %s. Nothing was changed",
                  error.text);
         log_reload(listener, LOOM_LOG_ERROR, message);
@@ -49,10 +52,26 @@ void reload_run(struct server *server, const char *cause, const struct audit_eve
             notify_listener(listener, LOOM_LOG_ERROR, error.text);
 }
 
+static void run_hangup_job(struct server *server, struct control_job *job)
+{
+    reload_run(server, job, "SIGHUP", NULL, NULL);
+}
+
+static void end_hangup_job(struct server *server, struct control_job *job)
+{
+    (void)server;
+    job->run = NULL;
+}
+
+/* A reload that is still queued reads the file later, so it also serves this signal. */
 static void on_hangup(uv_signal_t *handle, int number)
 {
+    struct control_job *job = &admin_of(handle->data)->hangup_job;
+
     (void)number;
-    reload_run(handle->data, "SIGHUP", NULL, NULL);
+    if (job->run != NULL) return;
+    *job = (struct control_job){.run = run_hangup_job, .done = end_hangup_job};
+    control_submit(handle->data, job);
 }
 
 int reload_watch_signal(struct server *server, struct error *error)

@@ -4,7 +4,7 @@
 #ifndef PLUGINS_INTERNAL_ADMIN_RELOAD_H
 #define PLUGINS_INTERNAL_ADMIN_RELOAD_H
 
-#include "core/server/server.h"
+#include "plugins/internal/admin/control.h"
 
 struct reload_listener {
     /* report() receives each message, which has also been logged. The level is LOOM_LOG_INFO unless
@@ -13,11 +13,11 @@ struct reload_listener {
     void *arg;
 };
 
-/* reload_run() records the reload in the audit log, and performs it. `cause` begins the record.
- * `client` has the user and the address for that record. `client` and `listener` may be NULL. */
+/* reload_run() is one attempt of `job`, which it records in the audit log. `cause` begins the
+ * record, and `client` has its user and address. `client` and `listener` may be NULL. */
 struct audit_event;
-void reload_run(struct server *server, const char *cause, const struct audit_event *client,
-                struct reload_listener *listener);
+void reload_run(struct server *server, const struct control_job *job, const char *cause,
+                const struct audit_event *client, struct reload_listener *listener);
 
 /* These hooks of the module start and stop the handling of SIGHUP. */
 int reload_watch_signal(struct server *server, struct error *error);

@@ -84,6 +84,15 @@ static int update_bus_targets(struct clustering *c, const char *self)
     return rc;
 }
 
+static pthread_mutex_t zone_lock = PTHREAD_MUTEX_INITIALIZER;
+
+static void copy_zone(const struct server *server, char ret[DISCOVERY_ZONE_BYTES])
+{
+    pthread_mutex_lock(&zone_lock);
+    snprintf(ret, DISCOVERY_ZONE_BYTES, "%s", cluster_config(server->config)->zone);
+    pthread_mutex_unlock(&zone_lock);
+}
+
 /* show_zone() makes HELLO, INFO and CONFIG GET report the zone in which discovery lists this node,
  * unless node.zone is set. */
 static void show_zone(struct server *server)
@@ -97,7 +106,11 @@ static void show_zone(struct server *server)
         if (strcmp(peer->zone, shown) == 0) return;
         c->shows_discovered_zone = true;
         LOG_INFO("discovery", "zone discovered: this node is in zone '%s'", peer->zone);
+        config_lock(server->config);
+        pthread_mutex_lock(&zone_lock);
         config_correct_text(server->config, "node.zone", peer->zone, NULL);
+        pthread_mutex_unlock(&zone_lock);
+        config_unlock(server->config);
         return;
     }
 }
@@ -152,7 +165,7 @@ static void describe_last_swap(const struct server *server, struct discovery_swa
     pthread_mutex_unlock(&c->failure_lock);
 }
 
-const struct discovery_service discovery_service = {describe_last_swap};
+const struct discovery_service discovery_service = {describe_last_swap, copy_zone};
 
 static bool is_swap_late(const struct clustering *c)
 {

@@ -6,9 +6,10 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_DISCOVERY_API_H
 #define PLUGINS_INTERNAL_CLUSTER_DISCOVERY_API_H
 
-#include "core/server/server.h"
+#include "core/server/service.h"
 
 #define DISCOVERY_SWAP_WAIT_MS 5000u
+#define DISCOVERY_ZONE_BYTES 64
 
 struct discovery_swap_status {
     uint64_t number; /* The number of swaps that have begun. */
@@ -19,6 +20,19 @@ struct discovery_swap_status {
 #define SERVICE_DISCOVERY "discovery"
 struct discovery_service {
     void (*last_swap)(const struct server *server, struct discovery_swap_status *ret);
+    void (*zone)(const struct server *server, char ret[DISCOVERY_ZONE_BYTES]);
 };
+
+/* discovery_zone() returns node.zone, which discovery may change, or "". HELLO and INFO need it,
+ * and must not wait for the lock of the configuration. */
+static inline const char *discovery_zone(const struct server *server,
+                                         char ret[DISCOVERY_ZONE_BYTES])
+{
+    const struct discovery_service *discovery = service_find(SERVICE_DISCOVERY);
+
+    *ret = '\0';
+    if (discovery != NULL) discovery->zone(server, ret);
+    return ret;
+}
 
 #endif

@@ -18,6 +18,7 @@
 #include "core/store/policy.h"
 #include "core/store/pool.h"
 #include "plugins/internal/cluster/client_view_api.h"
+#include "plugins/internal/cluster/discovery_api.h"
 #include "plugins/internal/monitoring/info.h"
 #include "plugins/internal/monitoring/monitoring.h"
 
@@ -89,11 +90,8 @@ static void server_statistics(struct statistics_reader *f)
     statistics_line(f, "gcc_version:%d.%d.%d", __GNUC__, __GNUC_MINOR__, __GNUC_PATCHLEVEL__);
     STATISTIC(f, "process_id", getpid());
     statistics_line(f, "run_id:%s", server->run_id);
-    config_lock(server->config); /* Discovery may change the zone. */
-    const struct config_key *zone = config_find(config, "node.zone");
-
-    statistics_line(f, "availability_zone:%s", zone != NULL ? zone->text : "");
-    config_unlock(server->config);
+    statistics_line(f, "availability_zone:%s",
+                    discovery_zone(server, (char[DISCOVERY_ZONE_BYTES]){0}));
     STATISTIC(f, "tcp_port", config->server.enabled ? config_client_port(config) : 0);
     STATISTIC(f, "server_time_usec", clock_unix_us());
     STATISTIC(f, "uptime_in_seconds", up_ms / 1000);

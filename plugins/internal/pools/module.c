@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "core/base/log.h"
-#include "core/plugin/preflight.h"
+#include "core/plugin/safety.h"
 #include "core/server/plugins.h"
 #include "plugins/internal/pools/pools.h"
 
@@ -39,8 +39,7 @@ static int choose_policy(struct config *config, uint32_t db, bool is_running,
             config_settings(config, PLUGIN_EVICTION, ret->plugin->name, &ret->n_settings);
     if (rc != 0 || config_uses(config, ret->plugin)) return rc;
     rc = plugin_check(ret->plugin, ret->settings, ret->n_settings, error);
-    if (rc == 0 && is_running)
-        rc = preflight_run(ret->plugin, ret->settings, ret->n_settings, error);
+    if (rc == 0 && is_running) rc = SAFETY_CALL(check_plugin, config, ret->plugin, error);
     return rc;
 }
 

@@ -134,7 +134,7 @@ static int protocols_check_config(const struct config *config, struct error *err
 
 static int protocols_prepare(struct server *server, struct error *error)
 {
-    int rc = protocols_configure(server->config, &server->plugin_now_ms, error);
+    int rc = protocols_configure(server->config, &server->now_ms, error);
 
     if (rc != 0) return rc;
     for (const struct protocol_port *p = protocol_ports; p < protocol_ports + n_protocol_ports; p++)

@@ -90,7 +90,7 @@ static int sources_prepare(struct server *server, struct error *error)
                          "cannot add the type " SOURCE_STATE_TYPE
                          ": a plugin has that name, or there "
                          "are too many types. Disable a command plugin, or the plugin sources");
-    int rc = sources_configure(server->config, &server->plugin_now_ms, error);
+    int rc = sources_configure(server->config, &server->now_ms, error);
 
     if (rc != 0) return rc;
     guard_wrap_commands();

@@ -51,6 +51,7 @@ static int tiering_open(struct server *server, struct error *error)
                                      .max_stored_bytes = tiering_config(config)->max_stored_bytes,
                                      .n_readers = tiering_config(config)->readers,
                                      .timeout_ms = tiering_config(config)->timeout_ms,
+                                     .now_ms = &server->now_ms,
                                      .woken = on_tier_woken,
                                      .loaded = on_tier_loaded,
                                      .is_loading = tiering_is_loading,

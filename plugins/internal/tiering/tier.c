@@ -15,7 +15,7 @@
 int tier_backend_open(struct tier *tier, bool is_warm, struct error *error)
 {
     const struct plugin_env env = {
-        .partition = LOOM_NODE_WIDE, .now_ms = &tier->now_ms, .arg = tier};
+        .partition = LOOM_NODE_WIDE, .now_ms = tier->settings.now_ms, .arg = tier};
     const struct tier_settings *s = &tier->settings;
     struct plugin_instance *instance;
     int rc = plugin_instance_create(s->backend, s->options, s->n_options, &env, &instance, error);
@@ -206,7 +206,6 @@ int tier_open(struct store *store, const struct tier_settings *settings, struct 
     tier->n_partitions = store_n_partitions(store);
     tier->settings = *settings;
     tier->ops = settings->backend->ops;
-    tier->now_ms = clock_unix_ms();
     tier->is_recovering = settings->is_warm;
     tier->capacity_bytes = (int64_t)settings->max_stored_bytes;
     tier->writes_last = &tier->writes;

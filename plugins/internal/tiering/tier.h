@@ -34,7 +34,8 @@ struct tier_settings {
     size_t n_options;
     uint64_t max_stored_bytes;
     uint32_t n_readers;
-    uint32_t timeout_ms; /* The backend counts as hung if a call takes longer than this. */
+    uint32_t timeout_ms;    /* The backend counts as hung if a call takes longer than this. */
+    const uint64_t *now_ms; /* The clock that the backend sees. */
     /* True to load the values that tier_save() left (a warm start). It must be false for a logged
      * store. */
     bool is_warm;

@@ -55,7 +55,6 @@ struct tier {
     const struct loom_storage_ops *ops;
     struct plugin_instance *instance; /* NULL while the backend is not started. */
     struct loom_storage_env env;
-    uint64_t now_ms;
 
     /* The following members are relaxed atomics. */
     int64_t writing_bytes;  /* Memory that the queued writes will free. */

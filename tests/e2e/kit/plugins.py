@@ -5,7 +5,7 @@ from kit.wire import Refused, command
 
 INTERNAL_PLUGINS = sorted(path.parent.name for path in where.SOURCE.glob("plugins/internal/*/module.c"))
 COMMAND_PLUGINS = sorted(path.parent.name for path in where.SOURCE.glob("plugins/command/*/CMakeLists.txt"))
-REQUIRED = ["acl", "admin", "disk", "keyspace"]
+REQUIRED = ["acl", "admin", "disk", "keyspace", "plugin_safety"]
 OPTIONAL = [name for name in COMMAND_PLUGINS + INTERNAL_PLUGINS if name not in REQUIRED]
 WITHOUT_MONITORING = {"health__port": None, "exporter_DOT_prometheus__port": None}
 FIXTURES = where.build() / "tests" / "fixtures"

@@ -44,7 +44,7 @@ def test_a_failed_exporter_changes_nothing(scene, busy_port):
         change = "CONFIG", "SET", "maxclients", 77, "exporter.plugins", "statsd,mine", "exporter.mine.port", busy_port
         assert_unchanged(wire.ask(*change))
         assert wire.ask("MULTI") == "OK" and wire.ask(*change) == "QUEUED"
-        assert_unchanged(wire.ask("EXEC")[0])
+        assert "outside MULTI" in wire.ask("EXEC")[0]
         assert get(wire, "exporter.mine.port") == "0" and get(wire, "maxclients") != "77"
         assert instances(wire, "statsd") == 0
         path.write_text(f"[exporter]\nplugins = mine\n[exporter.mine]\nport = {busy_port}\n")

@@ -14,7 +14,7 @@ function with one of these decorators to the module that is named beside it:
 Workloads, greedy clients, operations, faults and outages run at the same time. A function fails the seed by raising an
 exception, and returns False if it had nothing to do. Its random numbers come from client.rng. An argument such as
 `when=lambda config: config.has_wal` restricts a function to some configurations. The clients of sources are together in
-sources.py, and those of the memcached port in memcached.py.
+sources.py, and those of the memcached port in memcached.py. plugin_life.py has the operation on a third-party plugin.
 """
 
 

@@ -69,7 +69,10 @@ class Deployment:
         self.members = list(range(config.nodes))
         self.joining = set()  # These members have been started, but the others may not have heard of them.
         self.running = {}  # These nodes must not exit.
+        self.may_crash = False  # While this is True, the operation that has set it restarts the nodes.
         self.latest = None
+        self.plugin_directory = scene.directory / "plugins"
+        self.plugin_directory.mkdir()
         self.changed_settings = {}  # These override the configuration when a node starts.
         self.lock, self.starting = threading.RLock(), threading.Lock()
         self.limit_bytes, self.peak_bytes, self.cpu_ticks = None, 0, {}
@@ -99,6 +102,7 @@ class Deployment:
         config = self.config
         options = {**config.settings(), **machine, **self.changed_settings, "protocol_DOT_memcached__port": free_port(),
                    **(self.database.options() if self.database else {}),
+                   "plugins__path": f"{self.plugin_directory}:{where.build() / 'plugins'}",
                    "server__persistence_enabled": "true" if config.has_wal else None,
                    "persistence__dir": self.path(i) if config.has_wal else None,
                    "env": preloaded(sync_hangs=self.path(i, ".stall"), write_hangs=self.path(i, ".stall"))}
@@ -156,7 +160,7 @@ class Deployment:
     def check_processes(self):
         for node in self.nodes():
             self.check_memory(node)
-            assert node.process.poll() is None or node not in self.nodes(), self.exit_message(node)
+            assert node.process.poll() is None or self.may_crash or node not in self.nodes(), self.exit_message(node)
 
     def is_serving(self):
         """Also notes the memory limit of each new process, which depends on its partitions."""

@@ -11,7 +11,7 @@ import traceback
 from kit import valkey
 from kit.scene import Scene
 from kit.until import until
-from randomized import check, checks, fault, faults, greedy, operation, operations, outage, workload
+from randomized import check, checks, fault, faults, greedy, operation, operations, outage, plugin_life, workload
 from randomized.client import Client, lacks_memory
 from randomized.configurations import MAIN, STATE, Config
 from randomized.deployment import Deployment, Unavailable, ask, info
@@ -21,7 +21,7 @@ WAIT_S = 90  # The limit of every wait for a condition.
 OVERTIME_S = 600
 AFTERMATH_S = 1  # A node may work this long for a greedy client that has gone.
 CPU_SHARE = 0.45  # Greedy clients wait while the run has used more of a processor, so that seeds can run in parallel.
-REGISTERED = checks, faults  # Importing these modules is enough, because their decorators collect the functions.
+REGISTERED = checks, faults, plugin_life  # Importing a module is enough, because decorators collect its functions.
 DECKS = {"greedy clients": greedy, "operations": operation, "faults": fault, "outages": outage}
 
 

@@ -8,6 +8,8 @@
 #include "core/server/audit.h"
 #include "plugins/internal/cluster/settings/settings_private.h"
 #include "plugins/internal/common/option_default.h"
+#include "plugins/internal/plugin_safety/crash_marker.h"
+#include "plugins/internal/plugin_safety/preflight.h"
 
 static bool is_policy(const struct config_key *key)
 {
@@ -139,6 +141,21 @@ static int check_protection(struct config *config, const char *name, const char 
     return error_set(error, LOOM_E_CONFIG, CONFIG_PROTECTED_ERROR, name);
 }
 
+static int try_request(struct settings *s, const struct settings_request *request, size_t *ret_at,
+                       struct error *error)
+{
+    struct preflight checks = {0};
+    int rc;
+
+    do {
+        preflight_enter(&checks);
+        rc = config_set_agreed(s->server->config, request->pairs, request->n_pairs,
+                               &(struct config_trial){add_staged, s}, ret_at, error);
+    } while (preflight_await(&checks));
+    preflight_free(&checks);
+    return rc;
+}
+
 int settings_stage(struct settings *s, const struct settings_request *request, size_t *ret_at,
                    struct error *error)
 {
@@ -146,9 +163,7 @@ int settings_stage(struct settings *s, const struct settings_request *request, s
     int rc = 0;
 
     s->needs_record = request->flags & SETTINGS_REPEATED;
-    if (!(request->flags & SETTINGS_RESET))
-        rc = config_set_agreed(config, request->pairs, request->n_pairs,
-                               &(struct config_trial){add_staged, s}, ret_at, error);
+    if (!(request->flags & SETTINGS_RESET)) rc = try_request(s, request, ret_at, error);
     /* A reset also takes the name of an override whose plugin has been uninstalled. */
     for (size_t i = 0; (request->flags & SETTINGS_RESET) && rc == 0 && i < request->n_pairs; i++) {
         char name[CONFIG_NAME_MAX];
@@ -232,6 +247,14 @@ static double scale_for(const struct settings *s, struct loom_slice list)
     return own_bytes != 0 && sum > own_bytes ? (double)own_bytes / 2 / (double)sum : 1;
 }
 
+/* A build that has crashed may have been corrected, which the change will then load. */
+static bool can_use_policy(struct config *config, const char *policy, struct error *why)
+{
+    const struct plugin *plugin = load_policy(config, policy, why);
+
+    return plugin != NULL && (crash_marker_check(plugin, why) == 0 || registry_is_outdated(plugin));
+}
+
 /* substitute() returns the value that this node uses in place of next->value and sets *why, or
  * returns NULL. A substitute for a policy protects the same keys. The function needs the lock. */
 static const char *substitute(struct config *config, const struct plan_of_values *plan,
@@ -245,10 +268,8 @@ static const char *substitute(struct config *config, const struct plan_of_values
 
     error_set(why, LOOM_E_CONFIG, "%s", plan->failure);
     if (is_refused && (is_source || key->plugin != NULL)) return present;
-    if (is_policy(key) && !is_default && (is_refused || !load_policy(config, next->value, why)))
-        return next->flags & SETTING_NEVER_EVICTS ? "none"
-               : is_volatile(next->value)         ? "volatile-lru"
-                                                  : "lru";
+    if (is_policy(key) && !is_default && (!can_use_policy(config, next->value, why) || is_refused))
+        return substitute_policy(next->value, next->flags & SETTING_NEVER_EVICTS);
     if (plan->scale == 1 || !is_database_limit(key) || bytes_of(key, next->value) == 0) return NULL;
     error_set(why, LOOM_E_CONFIG,
               "the limits of the databases add up to more than its [storage] max_memory of %" PRIu64
@@ -331,8 +352,7 @@ static void plan_free(struct plan_of_values *plan)
 
 enum attempt { ONLY_TRY, APPLY, TRY_AND_APPLY };
 
-/* find_plan() sets *plan to the first plan that the setters accept. The caller frees it. */
-static int find_plan(struct settings *s, struct loom_slice list, const struct text *local,
+static int try_plans(struct settings *s, struct loom_slice list, const struct text *local,
                      enum attempt attempt, struct plan_of_values *plan, struct error *error)
 {
     struct config *config = s->server->config;
@@ -355,9 +375,27 @@ static int find_plan(struct settings *s, struct loom_slice list, const struct te
         rc = attempt != APPLY ? set_values(config, &plan->changes, true, why) : 0;
         if (rc == 0 && attempt != ONLY_TRY) rc = set_values(config, &plan->changes, false, why);
         plan->failure = error->text;
+        if (preflight_is_waiting()) break;
     }
     config_unlock(config);
     return rc != 0 ? error->code : 0;
+}
+
+/* find_plan() sets *plan to the first plan that the setters accept. The caller frees it. */
+static int find_plan(struct settings *s, struct loom_slice list, const struct text *local,
+                     enum attempt attempt, struct plan_of_values *plan, struct error *error)
+{
+    struct preflight checks = {0};
+    int rc;
+
+    *plan = (struct plan_of_values){0};
+    do {
+        plan_free(plan);
+        preflight_enter(&checks);
+        rc = try_plans(s, list, local, attempt, plan, error);
+    } while (preflight_await(&checks));
+    preflight_free(&checks);
+    return rc;
 }
 
 /* local_for() returns the local changes that belong to a record, if this node's command made it. */

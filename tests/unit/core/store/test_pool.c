@@ -343,8 +343,9 @@ static void ignore_wakeup(void *arg) { (void)arg; }
 
 Test(pool, random_operations_with_a_storage_tier)
 {
+    static const uint64_t now_ms = 1;
     struct tier_settings settings = {
-        .max_stored_bytes = 64 << 20, .n_readers = 1, .timeout_ms = 600000, .woken = ignore_wakeup};
+        .now_ms = &now_ms, .max_stored_bytes = 64 << 20, .n_readers = 1, .timeout_ms = 600000, .woken = ignore_wakeup};
     struct store *store = open_store();
     struct registry *registry;
     struct error error;

@@ -21,8 +21,12 @@ static void on_woken(void *arg) { (void)arg; }
 static void add_tier(struct store *store, uint64_t max_stored_bytes)
 {
     static struct registry *registry;
-    struct tier_settings settings = {
-        .max_stored_bytes = max_stored_bytes, .n_readers = 2, .timeout_ms = 600000, .woken = on_woken};
+    static const uint64_t now_ms = 1;
+    struct tier_settings settings = {.now_ms = &now_ms,
+                                     .max_stored_bytes = max_stored_bytes,
+                                     .n_readers = 2,
+                                     .timeout_ms = 600000,
+                                     .woken = on_woken};
     struct error error;
     char path[4096];
 
