@@ -230,6 +230,9 @@ const struct option_setting *config_settings(const struct config *config, enum p
 /* config_check_plugin() calls the plugin's validate_options() with its configured options. */
 int config_check_plugin(const struct config *config, const struct plugin *plugin,
                         struct error *error);
+/* config_check_option() also runs the pre-flight check if the changed option restarts the plugin.
+ * A rollback passes no error, and needs no such check. */
+int config_check_option(const struct config *, const struct config_key *, struct error *error);
 /* config_uses() returns true if the configuration currently selects this plugin. */
 bool config_uses(const struct config *config, const struct plugin *plugin);
 /* config_load_plugin() finds and loads a plugin with registry_find(), and creates configuration

@@ -218,7 +218,7 @@ static int config_try_key(const struct config *config, const struct config_key *
                           struct error *error)
 {
     if (key->plugin != NULL && config_uses(config, key->plugin))
-        return config_check_plugin(config, key->plugin, error);
+        return config_check_option(config, key, error);
     return key->def.can_apply != NULL ? key->def.can_apply(config->state->server, error) : 0;
 }
 

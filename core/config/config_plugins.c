@@ -106,6 +106,16 @@ int config_check_plugin(const struct config *config, const struct plugin *plugin
     return plugin_check(plugin, settings, n, error);
 }
 
+int config_check_option(const struct config *config, const struct config_key *key,
+                        struct error *error)
+{
+    bool restarts = plugin_can_swap(key->plugin) && !(key->def.option.flags & LOOM_OPTION_LIVE);
+    int rc = config_check_plugin(config, key->plugin, error);
+
+    if (rc != 0 || error == NULL || !restarts) return rc;
+    return SAFETY_CALL(check_plugin, config, key->plugin, error);
+}
+
 static bool is_among(const struct plugin *plugin, const struct plugin *const *all, size_t n)
 {
     while (n-- > 0)

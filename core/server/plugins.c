@@ -105,15 +105,6 @@ int plugins_apply_node_wide(struct server *server, struct error *error)
     return config_choose_node_wide(server->config, update_node_wide, error);
 }
 
-/* restart_plugin() replaces a running instance with one that has the present options. A rollback
- * passes no error, and needs no pre-flight check. */
-static int restart_plugin(struct server *server, const struct plugin *plugin, struct error *error)
-{
-    int rc = error != NULL ? SAFETY_CALL(check_plugin, server->config, plugin, error) : 0;
-
-    return rc != 0 ? rc : plugins_apply_node_wide(server, error);
-}
-
 /* restart_policy() swaps a policy with a new instance of itself, which has the present options. */
 static int restart_policy(struct server *server, const struct plugin *plugin, struct error *error)
 {
@@ -154,11 +145,11 @@ int plugins_apply_option(struct server *server, const struct config_key *key, st
     /* An unused plugin is validated later, when it is selected. By then all of its keys have been
      * set. */
     if (!config_uses(server->config, plugin)) return 0;
-    int rc = config_check_plugin(server->config, plugin, error);
+    int rc = config_check_option(server->config, key, error);
 
     if (rc != 0) return rc;
     if (plugin_is_node_wide(plugin) && !(option->flags & LOOM_OPTION_LIVE))
-        return restart_plugin(server, plugin, error);
+        return plugins_apply_node_wide(server, error);
     if (plugin->kind == PLUGIN_COMMAND) return change_commands(server, plugin, error);
     if (plugin->kind != PLUGIN_EVICTION) STORE_RELAXED(server->plugins_changed, true);
     else if (!(option->flags & LOOM_OPTION_LIVE)) return restart_policy(server, plugin, error);

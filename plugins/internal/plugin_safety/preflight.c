@@ -284,7 +284,7 @@ int preflight_foresee(struct config *config, const struct config_key *key, struc
     char word[CONFIG_NAME_MAX];
     struct error ignored;
 
-    if (plugin != NULL && plugin_is_node_wide(plugin) && config_uses(config, plugin) &&
+    if (plugin != NULL && config_uses(config, plugin) && plugin_can_swap(plugin) &&
         !(key->def.option.flags & LOOM_OPTION_LIVE))
         check_with_options(config, plugin, true, &ignored);
     while (kind != PLUGIN_KINDS && option_next_word(&names, word, sizeof word)) {

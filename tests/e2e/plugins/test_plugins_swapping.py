@@ -60,6 +60,12 @@ def test_the_check_of_a_cluster_wide_swap_stalls_nobody(scene):
         assert other.ask("CONFIG", "GET", "eviction.policy")[1] == b"wtinylfu"
         gate.unlink()
         assert wire.reply() == "OK"
+        gate = scene.file("other-gate", "")
+        wire.send(command("CONFIG", "SET", "eviction.life.gate", gate))
+        until(gate.read_text, "the check of the new option to wait")
+        assert other.ask("CONFIG", "GET", "eviction.life.gate")[1].endswith(b"/gate")
+        gate.unlink()
+        assert wire.reply() == "OK"
 
 
 def test_a_slow_fini_delays_only_the_commands_on_settings(scene):
