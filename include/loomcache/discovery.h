@@ -5,7 +5,13 @@
  * difference. A peer is identified by its name, which is a node id or a stable DNS name. The host
  * resolves addresses again for each connection, and never uses an address as an identity.
  *
- * Thread: a node has one instance, and all functions run on the control thread (see plugin.h). */
+ * A standalone node starts no instance, and a cluster node never runs two at once. A swap, or a
+ * change of an option without LOOM_OPTION_LIVE, stops the old instance before it starts the new
+ * one, and keeps the last set of peers meanwhile. If the new instance fails, the host starts the
+ * old plugin again. It also restarts the running plugin after a trial (struct loom_node). A plugin
+ * may therefore register its node in init(), and deregister it in fini().
+ *
+ * Thread: all functions run on the control thread (see plugin.h). */
 #ifndef LOOMCACHE_DISCOVERY_H
 #define LOOMCACHE_DISCOVERY_H
 
@@ -39,6 +45,32 @@ struct loom_peer {
  * port. It does not copy the strings. */
 #define LOOM_PEER(name_, host_, port_)                                                             \
     {(uint32_t)sizeof(struct loom_peer), port_, 0, name_, host_, NULL, NULL}
+
+/* Pass LOOM_EXT_NODE to host->extension() to obtain the struct loom_node. Discovery plugins and
+ * exporters have this extension, unless the bundled plugin `cluster` is disabled. */
+#define LOOM_EXT_NODE "loom.node/1"
+
+/* This struct describes the node that runs the plugin, so that the plugin can register it. Pass the
+ * `host` of init() to each function. The functions cannot fail, and make no request. */
+struct loom_node {
+    uint32_t struct_size;
+
+    /* is_trial is true if the instance only runs as a test, as in loomcache-check and in the
+     * pre-flight check of a swap. The options may be those of a real node, so the plugin must
+     * change nothing outside the process. It should still look up its peers. */
+    bool is_trial;
+
+    /* [init] [control] self() describes this node as its peers reach it. `name` is node.id,
+     * cluster_port is 0 on a standalone node, and no string is NULL. A trial gets a made-up node.
+     * The result can change, for example once discovery has listed the node.
+     * Ownership: the host owns the result, which is valid until the calling callback returns. */
+    const struct loom_peer *(*self)(const struct loom_host *host);
+
+    /* [init] [control] is_stopping() returns true once the node is shutting down. In fini(), false
+     * means that another instance follows, so the plugin can leave its registration in place. */
+    bool (*is_stopping)(const struct loom_host *host);
+    /* --- 1.0 --- */
+};
 
 /* A plugin that reports zones or machines sets LOOM_HINT_LOCATIONS in `hints`. A member that the
  * plugin does not list, for example before its first lookup, then keeps its zone and machine. An

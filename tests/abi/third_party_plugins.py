@@ -21,9 +21,8 @@ def main(directory):
     peers = scene.file("peers", "one 127.0.0.1 7001\n")
     try:
         node = scene.node(plugins__load=",".join(map(str, files)), eviction__policy="mine", storage__max_items=100,
-                          plugins__commands="mine,macro", discovery__plugin="mine", discovery_DOT_mine__path=peers,
-                          protocol_DOT_mine__port=lines_port, protocol_DOT_mine__database=0,
-                          server__enable_protected_configs="local")
+                          plugins__commands="mine,macro", protocol_DOT_mine__port=lines_port,
+                          protocol_DOT_mine__database=0, server__enable_protected_configs="local")
         with socket.create_connection(("127.0.0.1", lines_port), 20) as client:
             client.sendall(b"set k v\nget k\nquit\n")
             assert client.makefile("rb").read() == b"OK\nVALUE 1\nv\n"
@@ -34,16 +33,20 @@ def main(directory):
             assert wire.ask("ACL", "SETUSER", "writer", "%W~*", "+@dangerous") == "OK"
             assert wire.ask("ACL", "DRYRUN", "writer", "MINE.RESET", "t") == "OK" and wire.ask("MINE.RESET", "t") == 0
             assert all(wire.ask("SET", i, "v") == "OK" for i in range(200)) and wire.ask("DBSIZE") <= 100
-            node.wait_log("1 peers")
-            others = scene.file("others", "one 127.0.0.1 7001\ntwo 127.0.0.1 7002\n")
-            assert wire.ask("PLUGIN", "SWAP", "discovery", "listfile_rs", "path", str(others)) == "OK"
-            node.wait_log("2 peers")
             assert wire.ask("PLUGIN", "SWAP", "exporter", "mine", "port", port) == "OK"
             assert wire.ask("CONFIG", "GET", "exporter.plugins")[1] == b"prometheus,mine"
             page = json.loads(node.http("/metrics.json", port)[1])
             assert page["loomcache_plugin_mine_evicted_bytes_total kind='eviction'"]
             assert wire.ask("CONFIG", "SET", "exporter.mine.prefix", "process_") == "OK"
             until(lambda: "loomcache_" not in node.http("/metrics.json", port)[1], "the option to change")
+        node = scene.node(plugins__load=",".join(map(str, directory.glob("discovery_*.so"))), discovery__plugin="mine",
+                          discovery_DOT_mine__path=peers, server__enable_protected_configs="local",
+                          **scene.lone_member())
+        with node.wire() as wire:
+            node.wait_log("1 peers")
+            others = scene.file("others", "one 127.0.0.1 7001\ntwo 127.0.0.1 7002\n")
+            assert wire.ask("PLUGIN", "SWAP", "discovery", "listfile_rs", "path", str(others)) == "OK"
+            node.wait_log("2 peers")
         node = scene.node(plugins__load=directory / "storage_mine.so", storage__backend="mine",
                           storage_DOT_mine__dir=scene.directory / "values", storage__max_memory="1MiB")
         with node.wire() as wire:

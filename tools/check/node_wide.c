@@ -11,6 +11,7 @@
 
 #include "core/base/clock.h"
 #include "core/plugin/host.h"
+#include "plugins/internal/common/stub_host.h"
 #include "tools/check/conformance.h"
 
 #define WAITERS_MAX 256u
@@ -144,6 +145,7 @@ static const void *checked_extension(void *arg, const char *id)
 
     (void)arg;
     if (strcmp(id, LOOM_EXT_LOOP) == 0) return &events;
+    if (strcmp(id, LOOM_EXT_NODE) == 0) return &stub_host_node;
     return strcmp(id, LOOM_EXT_HTTP) == 0 ? &http : NULL;
 }
 

@@ -119,7 +119,9 @@ int describe_plugin(FILE *out, enum describe_format format, const struct plugin 
         ok &= describe_option(out, format, &option);
         examples[i] = (struct option_setting){table[i].key, table[i].default_value, "default"};
     }
-    int rc = stub_host_open(plugin, examples, n, &instance, error);
+    /* The fini() of a third party's discovery plugin could deregister a running node. */
+    bool may_start = plugin->kind != PLUGIN_DISCOVERY || strcmp(plugin->vendor, "LoomCache") == 0;
+    int rc = may_start ? stub_host_open(plugin, examples, n, &instance, error) : LOOM_E_STATE;
 
     if (rc == LOOM_E_NOMEM) return rc;
     if (rc == 0) {

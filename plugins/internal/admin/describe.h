@@ -6,7 +6,8 @@
  *   {"type":"plugin","kind":"eviction","name":"sieve",...}
  *
  * The caller supplies the core's own options and metrics. A plugin registers its metrics in init(),
- * so describe_plugin() starts the plugin once on a stub host that does no I/O (stub_host.h). */
+ * so describe_plugin() starts the plugin once on a stub host that does no I/O (stub_host.h). It
+ * does not start a third-party discovery plugin. */
 #ifndef PLUGINS_INTERNAL_ADMIN_DESCRIBE_H
 #define PLUGINS_INTERNAL_ADMIN_DESCRIBE_H
 

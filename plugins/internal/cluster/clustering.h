@@ -5,12 +5,6 @@
  * cluster.port announces that port in its handshake, and the members store it. Such a node must
  * therefore open the first connection itself.
  *
- * The host name that a node announces is the first of these that applies:
- * 1. The value of cluster.host.
- * 2. The host that discovery lists for its node.id.
- * 3. "localhost", if the node listens only on the loopback interface.
- * 4. The host name of the machine.
- *
  * Thread: [control]. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_CLUSTERING_H
 #define PLUGINS_INTERNAL_CLUSTER_CLUSTERING_H
@@ -30,26 +24,49 @@
 #include "plugins/internal/common/host_services.h"
 #include "plugins/internal/doctor/api.h"
 
-/* One running instance of a discovery plugin. */
+/* This struct describes an instance that has been stopped, so that it can be started again. */
+struct discovery_fallback {
+    const struct plugin *plugin; /* NULL if the struct is empty. */
+    uint32_t digest;             /* See host_services_digest(). */
+    char *values[OPTIONS_MAX];   /* The owned texts of the options, by index. */
+};
+
+/* This is the state of the node's one instance of a discovery plugin. */
 struct discovery {
-    struct host_services services;
+    struct host_services services;   /* It is empty while no instance runs. */
     struct loom_discovery_sink sink; /* The plugin borrows this until its fini() is called. */
-    bool is_new;    /* True until the plugin has delivered its first list of peers. */
-    bool has_scale; /* True once the plugin has reported a scale. */
-    /* During a swap, a list that init() delivers waits in `early` until init() has succeeded. */
+    bool is_open;                    /* True between discovery_open() and discovery_close(). */
+    bool is_closed;                  /* True once discovery_close() has begun. */
+    bool is_stopping;                /* True during fini(), whose reports are ignored. */
+    bool is_new;    /* True until the instance has delivered its first list of peers. */
+    bool has_scale; /* True once the instance has reported a scale. */
+    /* A list that init() delivers waits in `early` until init() has succeeded. */
     bool is_starting, has_early;
     struct peers early;
-    char failure[300]; /* The error that a new plugin has reported before its first list, or "". */
+    /* The plugin of the swap in progress, or NULL, and the digest of its options. */
+    const struct plugin *candidate;
+    uint32_t candidate_digest;
+    char failure[300]; /* The error that the candidate has reported before its first list, or "". */
+    struct discovery_fallback fallback;
+    /* The plugin that a standalone node has not started, or NULL, and the digest of its options. */
+    const struct plugin *skipped;
+    uint32_t skipped_digest;
+    uint64_t due_ms; /* The time limit of the swap, or the time of a retry, or 0. It is atomic. */
+};
+
+/* This struct holds the result of the function self() of LOOM_EXT_NODE. */
+struct identity {
+    struct loom_peer self;
+    char host[CLUSTER_HOST_BYTES], zone[MEMBERS_LABEL_BYTES], machine[MEMBERS_LABEL_BYTES];
+    bool is_announced; /* True once `host` can no longer change. */
 };
 
 struct clustering {           /* The state of the cluster module. */
     struct bus *bus;          /* The cluster bus, or NULL on a standalone node. */
     struct cache_mode *cache; /* NULL except in cache mode. */
     struct request_ops cache_ops;
-    /* The old and the new plugin run side by side during a swap. */
-    struct discovery discoveries[2];
-    /* The instance that supplies the peers, or NULL if none has started. */
-    struct discovery *active;
+    struct discovery discovery;
+    struct identity identity;
     struct peers peers;
     /* Hash of the warnings logged for the last list of peers, used to suppress repeats. */
     uint64_t warnings_hash;
@@ -57,7 +74,6 @@ struct clustering {           /* The state of the cluster module. */
     pthread_mutex_t failure_lock; /* This lock protects the next two members. */
     struct discovery_swap_status swap;
     char discovery_failure[300]; /* The error of discovery since its last list, or "". */
-    uint64_t swap_until_ms;      /* The time limit of the swap in progress, or 0. It is atomic. */
     struct topology *diagnosed;  /* The topology that the checks of one run share, or NULL. */
     uint64_t diagnosed_run;
     uint64_t next_faults_ms; /* The next run of faults_tick(). */
@@ -97,13 +113,19 @@ static inline bool is_replicated(const struct server *server)
 /* discovery_open() starts the discovery plugin, if one is configured. The peers that it finds are
  * passed to the cluster bus. */
 int discovery_open(struct server *server, struct error *error);
-/* discovery_swap() applies a change of the discovery plugin or its settings. It starts a second
- * instance, which takes over when it delivers its first list of peers. */
+/* A standalone node calls discovery_skip() instead. discovery_swap() then refuses any change. */
+void discovery_skip(struct server *server);
+/* discovery_swap() applies a change of the discovery plugin or its settings. It stops the running
+ * instance and starts another. After an error no instance runs until the next call. */
 int discovery_swap(struct server *server, struct error *error);
-/* discovery_tick() makes the control thread undo a swap whose time is up. [any-thread] */
+/* discovery_tick() makes the control thread call discovery_swap() when that is due. [any-thread] */
 void discovery_tick(struct server *server);
 extern const struct discovery_service discovery_service;
 void discovery_close(struct server *server);
+
+/* identity_announce() returns the host name that this node announces, which is then fixed. */
+const char *identity_announce(struct server *server);
+extern const struct loom_node identity_extension;
 
 /* sentinel_tick() publishes +switch-master to this node's subscribers when the leader of the first
  * group changes. */

@@ -1,5 +1,11 @@
 /* This file runs the discovery plugin and selects which of the discovered peers the cluster bus
- * connects to. */
+ * connects to.
+ *
+ * A plugin may register the node in init() and deregister it in fini(), so the last of these calls
+ * must always be the init() of the instance in use. A swap therefore stops the old instance first,
+ * and keeps its plugin and options as the fallback. The new plugin is a candidate until its first
+ * list of peers arrives. If it fails, the fallback is started again. The list of peers outlives
+ * the instances. */
 #include <stdio.h>
 #include <string.h>
 
@@ -12,6 +18,7 @@
 #include "plugins/internal/cluster/transport/peer_check.h"
 
 #define FAILURE_LASTS_MS 3000u /* The doctor ignores a failure that a retry ends sooner. */
+#define RESTART_RETRY_MS 2000u
 
 static_assert(PEERS_MAX <= PEER_CHECK_MAX, "every discovered peer must be validated");
 
@@ -118,7 +125,7 @@ static void show_zone(struct server *server)
 static void set_discovery_failure(struct clustering *c, const char *message)
 {
     pthread_mutex_lock(&c->failure_lock);
-    snprintf(c->discovery_failure, sizeof c->discovery_failure, "%s", message);
+    snprintf(c->discovery_failure, sizeof c->discovery_failure, "%.299s", message);
     pthread_mutex_unlock(&c->failure_lock);
 }
 
@@ -135,13 +142,17 @@ void discovery_diagnose(struct diagnosis *d)
     pthread_mutex_unlock(&c->failure_lock);
 }
 
-static void begin_swap(struct clustering *c)
+/* ---- the outcome of a swap ------------------------------------------------------------------- */
+
+static void begin_swap(struct clustering *c, const struct plugin *plugin, uint32_t digest)
 {
     pthread_mutex_lock(&c->failure_lock);
     c->swap.number++;
     c->swap.state = DISCOVERY_SWAPPING;
     pthread_mutex_unlock(&c->failure_lock);
-    STORE_RELAXED(c->swap_until_ms, clock_boot_ms() + DISCOVERY_SWAP_WAIT_MS);
+    c->discovery.candidate = plugin;
+    c->discovery.candidate_digest = digest;
+    STORE_RELAXED(c->discovery.due_ms, clock_boot_ms() + DISCOVERY_SWAP_WAIT_MS);
 }
 
 /* end_swap() publishes the outcome of the swap in progress. `failure` is "" after a success. */
@@ -153,7 +164,8 @@ static void end_swap(struct clustering *c, const char *failure)
         snprintf(c->swap.failure, sizeof c->swap.failure, "%s", failure);
     }
     pthread_mutex_unlock(&c->failure_lock);
-    STORE_RELAXED(c->swap_until_ms, 0);
+    c->discovery.candidate = NULL;
+    STORE_RELAXED(c->discovery.due_ms, 0);
 }
 
 static void describe_last_swap(const struct server *server, struct discovery_swap_status *ret)
@@ -165,118 +177,65 @@ static void describe_last_swap(const struct server *server, struct discovery_swa
     pthread_mutex_unlock(&c->failure_lock);
 }
 
-const struct discovery_service discovery_service = {describe_last_swap, copy_zone};
+static bool is_restart_needed; /* True after a trial, until discovery_swap() runs. It is atomic. */
 
-static bool is_swap_late(const struct clustering *c)
+static void note_discovery_trial(void) { STORE_RELAXED(is_restart_needed, true); }
+
+const struct discovery_service discovery_service = {
+    .last_swap = describe_last_swap, .zone = copy_zone, .note_trial = note_discovery_trial};
+
+static bool is_discovery_due(const struct discovery *d)
 {
-    uint64_t until_ms = LOAD_RELAXED(c->swap_until_ms);
+    uint64_t due_ms = LOAD_RELAXED(d->due_ms);
 
-    return until_ms != 0 && clock_boot_ms() >= until_ms;
+    return due_ms != 0 && clock_boot_ms() >= due_ms;
 }
 
 void discovery_tick(struct server *server)
 {
-    if (is_swap_late(clustering_of(server))) STORE_RELAXED(server->plugins_changed, true);
+    const struct discovery *d = &clustering_of(server)->discovery;
+
+    if (is_discovery_due(d) || LOAD_RELAXED(is_restart_needed))
+        STORE_RELAXED(server->plugins_changed, true);
 }
 
-static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
-{
-    struct discovery *from = to;
-    struct server *server = from->services.server;
-    struct clustering *c = clustering_of(server);
+/* ---- the fallback ---------------------------------------------------------------------------- */
 
-    if (from != c->active && !from->is_new) return;
-    if (from->is_starting) {
-        cluster_peers_free(&from->early);
-        from->has_early = peers_copy(&from->early, all, n);
-        return;
+static void forget_fallback(struct discovery_fallback *fallback)
+{
+    for (char **value = fallback->values; value < fallback->values + OPTIONS_MAX; value++) {
+        if (*value != NULL) explicit_bzero(*value, strlen(*value)); /* It may be a secret. */
+        mem_free(MEM_CONFIG, *value);
     }
-    if (from->is_new && c->active != NULL) STORE_RELAXED(server->plugins_changed, true);
-    if (from->is_new && !from->has_scale) scaling_forget(server);
-    bool takes_over = from->is_new;
-
-    /* The old instance is closed later by discovery_swap(), not from within this callback. */
-    from->is_new = false;
-    c->active = from;
-    set_discovery_failure(c, "");
-    int rc = peers_set(&c->peers, all, n);
-
-    if (rc == 0 && c->bus != NULL) show_zone(server);
-    if (rc == 0 && c->bus != NULL) rc = update_bus_targets(c, server->config->node.id);
-    if (rc != 0)
-        LOG_WARN(
-            "discovery",
-            "cannot store %zu discovered peers: out of memory. The previous list is still in use",
-            n);
-    if (takes_over) end_swap(c, "");
+    *fallback = (struct discovery_fallback){0};
 }
 
-static void on_scaled(void *to, const struct loom_scale *scale)
+static bool is_fallback(const struct discovery *d, const struct plugin *plugin, uint32_t digest)
 {
-    struct discovery *from = to;
-
-    if (from != clustering_of(from->services.server)->active && !from->is_new) return;
-    from->has_scale = true;
-    scaling_report(from->services.server, scale);
+    return d->fallback.plugin == plugin && d->fallback.digest == digest;
 }
 
-static void on_discovery_failed(void *to, int code, const char *message)
+/* keep_fallback() makes the running instance the fallback. It copies the options, because the
+ * settings already describe the candidate, which may be a build with other options. */
+static int keep_fallback(struct discovery *d, struct error *error)
 {
-    struct discovery *from = to;
-    struct clustering *c = clustering_of(from->services.server);
+    const struct plugin_instance *instance = d->services.instance;
+    const struct loom_option *options = instance->plugin->options;
+    char text[OPTION_TEXT_MAX];
+    struct option_value value;
+    bool ok = true;
 
-    if (message == NULL || *message == '\0') message = error_name(code);
-    LOG_WARN("discovery", "discovery failed: %s. The previous list of peers is still in use",
-             message);
-    if (c->active == NULL || c->active == from) set_discovery_failure(c, message);
-    if (c->active == NULL || c->active == from || !from->is_new) return;
-    snprintf(from->failure, sizeof from->failure, "%s", message);
-    STORE_RELAXED(from->services.server->plugins_changed, true);
-}
-
-static const struct plugin *plugin_of(const struct discovery *d)
-{
-    return d->services.instance != NULL ? d->services.instance->plugin : NULL;
-}
-
-static int start_discovery(struct server *server, struct discovery *d, const struct plugin *plugin,
-                           struct error *error)
-{
-    const struct loom_discovery_ops *ops = plugin->ops;
-    int rc = host_services_open(&d->services, server, plugin, error);
-
-    if (rc != 0) return rc;
-    d->sink = (struct loom_discovery_sink){.struct_size = sizeof d->sink,
-                                           .set_peers = on_peers_found,
-                                           .failed = on_discovery_failed,
-                                           .set_scale = on_scaled,
-                                           .ctx = d};
-    d->has_scale = false;
-    d->failure[0] = '\0';
-    d->is_new = true;
-    d->is_starting = clustering_of(server)->active != NULL;
-    SLOW_CALL(rc = ops->init(d->services.instance->self, &d->services.instance->host, &d->sink));
-    if (rc != 0 && clustering_of(server)->active == d) clustering_of(server)->active = NULL;
-    d->is_starting = false;
-    if (rc == 0 && d->has_early) on_peers_found(d, d->early.all, d->early.n);
-    d->has_early = false;
-    cluster_peers_free(&d->early);
-    return rc == 0 ? 0 : host_services_failed(&d->services, rc, error);
-}
-
-int discovery_open(struct server *server, struct error *error)
-{
-    const struct plugin *plugin = server->config->discovery_plugin;
-    struct clustering *c = clustering_of(server);
-    int rc = plugin != NULL ? start_discovery(server, &c->discoveries[0], plugin, error) : 0;
-
-    if (plugin != NULL && rc == 0) c->active = &c->discoveries[0];
-    return rc;
-}
-
-static bool is_configured(const struct discovery *d, const struct plugin *wanted)
-{
-    return plugin_of(d) == wanted && !host_services_is_stale(&d->services);
+    forget_fallback(&d->fallback);
+    for (size_t i = 0; ok && i < options_count(options); i++) {
+        option_load(&options[i], instance->self, &value);
+        d->fallback.values[i] = mem_strdup(MEM_CONFIG, option_format(&value, text, sizeof text));
+        ok = d->fallback.values[i] != NULL;
+    }
+    explicit_bzero(text, sizeof text);
+    if (!ok) return error_set(error, LOOM_E_NOMEM, "cannot restart discovery: out of memory");
+    d->fallback.plugin = instance->plugin;
+    d->fallback.digest = d->services.digest;
+    return 0;
 }
 
 /* restore_setting() keeps an edit of the file pending, so that the next reload tries it again. */
@@ -291,60 +250,239 @@ static void restore_setting(struct config_key *key, const char *text)
     key->loaded = loaded;
 }
 
-/* undo_swap() stops the new plugin, and makes the settings describe the old one again. */
-static void undo_swap(struct server *server, const struct discovery *old, struct discovery *failed)
+static void restore_settings(struct config *config, struct discovery_fallback *fallback)
 {
-    const struct plugin *plugin = plugin_of(old);
-    struct config *config = server->config;
-    char text[OPTION_TEXT_MAX], failure[sizeof failed->failure];
-    struct option_value value;
+    const struct plugin *plugin = fallback->plugin;
 
-    snprintf(failure, sizeof failure, "%s found no list of peers: %.200s", plugin_of(failed)->name,
-             *failed->failure != '\0' ? failed->failure : "its time limit has passed");
-    host_services_close(&failed->services);
     config_lock(config);
     config->discovery_plugin = plugin;
     restore_setting(config_find(config, "discovery.plugin"), plugin->name);
-    for (size_t i = 0; i < options_count(plugin->options); i++) {
-        option_load(&plugin->options[i], old->services.instance->self, &value);
+    for (size_t i = 0; i < options_count(plugin->options); i++)
         restore_setting(config_find_in(config, plugin->section, plugin->options[i].key),
-                        option_format(&value, text, sizeof text));
-    }
+                        fallback->values[i]);
+    fallback->digest = host_services_digest(config, plugin);
     config_unlock(config);
-    LOG_ERROR("discovery", "discovery swap failed: %s. The plugin %s remains in use", failure,
-              plugin->name);
-    end_swap(clustering_of(server), failure);
+}
+
+/* ---- the plugin's reports -------------------------------------------------------------------- */
+
+static void accept_peers(struct discovery *d, const struct loom_peer *all, size_t n)
+{
+    struct server *server = d->services.server;
+    struct clustering *c = clustering_of(server);
+
+    if (d->is_new && !d->has_scale) scaling_forget(server);
+    d->is_new = false;
+    set_discovery_failure(c, "");
+    int rc = peers_set(&c->peers, all, n);
+
+    if (rc == 0 && c->bus != NULL) show_zone(server);
+    if (rc == 0 && c->bus != NULL) rc = update_bus_targets(c, server->config->node.id);
+    if (rc != 0)
+        LOG_WARN(
+            "discovery",
+            "cannot store %zu discovered peers: out of memory. The previous list is still in use",
+            n);
+}
+
+static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
+{
+    struct discovery *d = to;
+
+    if (d->is_starting) {
+        cluster_peers_free(&d->early);
+        d->has_early = peers_copy(&d->early, all, n);
+    } else if (!d->is_stopping) {
+        forget_fallback(&d->fallback);
+        accept_peers(d, all, n);
+        end_swap(clustering_of(d->services.server), "");
+    }
+}
+
+static void on_scaled(void *to, const struct loom_scale *scale)
+{
+    struct discovery *d = to;
+
+    if (d->is_stopping) return;
+    d->has_scale = true;
+    scaling_report(d->services.server, scale);
+}
+
+static void on_discovery_failed(void *to, int code, const char *message)
+{
+    struct discovery *d = to;
+    struct server *server = d->services.server;
+
+    if (d->is_stopping) return;
+    if (message == NULL || *message == '\0') message = error_name(code);
+    LOG_WARN("discovery", "discovery failed: %s. The previous list of peers is still in use",
+             message);
+    set_discovery_failure(clustering_of(server), message);
+    snprintf(d->failure, sizeof d->failure, "%s", message);
+    /* discovery_swap() stops the candidate later, because this is one of its callbacks. */
+    if (d->candidate != NULL || d->is_starting) STORE_RELAXED(server->plugins_changed, true);
+}
+
+/* ---- starting and stopping ------------------------------------------------------------------- */
+
+/* init_discovery() starts the instance that has just been opened. */
+static int init_discovery(struct discovery *d, struct error *error)
+{
+    struct plugin_instance *instance = d->services.instance;
+    const struct loom_discovery_ops *ops = instance->plugin->ops;
+    int rc;
+
+    d->sink = (struct loom_discovery_sink){.struct_size = sizeof d->sink,
+                                           .set_peers = on_peers_found,
+                                           .failed = on_discovery_failed,
+                                           .set_scale = on_scaled,
+                                           .ctx = d};
+    d->has_scale = false;
+    d->failure[0] = '\0';
+    d->is_new = d->is_starting = true;
+    SLOW_CALL(rc = ops->init(instance->self, &instance->host, &d->sink));
+    d->is_starting = false;
+    if (rc == 0 && d->has_early) accept_peers(d, d->early.all, d->early.n);
+    d->has_early = false;
+    cluster_peers_free(&d->early);
+    return rc == 0 ? 0 : host_services_failed(&d->services, rc, error);
+}
+
+static int start_discovery(struct server *server, struct error *error)
+{
+    struct discovery *d = &clustering_of(server)->discovery;
+    int rc = host_services_open(&d->services, server, server->config->discovery_plugin, error);
+
+    return rc != 0 ? rc : init_discovery(d, error);
+}
+
+static void stop_discovery(struct discovery *d)
+{
+    d->is_stopping = true;
+    host_services_close(&d->services);
+    d->is_stopping = false;
+}
+
+/* start_fallback() ends a swap in progress with `outcome`. It sets no time limit for the first
+ * list, because no other plugin could take over. If init() fails, the doctor reports that, and
+ * discovery_tick() causes a retry. */
+static int start_fallback(struct server *server, const char *outcome, struct error *error)
+{
+    struct clustering *c = clustering_of(server);
+    struct discovery *d = &c->discovery;
+    const struct plugin *plugin = d->fallback.plugin;
+    struct option_setting settings[OPTIONS_MAX];
+    size_t n = options_count(plugin->options);
+    struct error failure = {0};
+
+    for (size_t i = 0; i < n; i++)
+        settings[i] = (struct option_setting){plugin->options[i].key, d->fallback.values[i],
+                                              "the previous settings"};
+    set_discovery_failure(c, "");
+    int rc = host_services_open_with(&d->services, server, plugin, settings, n, &failure);
+
+    if (rc == 0) rc = init_discovery(d, &failure);
+    if (d->candidate != NULL)
+        LOG_ERROR("discovery", "discovery swap failed: %s. The plugin %s remains in use", outcome,
+                  plugin->name);
+    end_swap(c, outcome);
+    if (rc != 0) {
+        STORE_RELAXED(d->due_ms, clock_boot_ms() + RESTART_RETRY_MS);
+        set_discovery_failure(c, failure.text);
+        return error_set(error, rc, "%s", failure.text);
+    }
+    host_services_update(&d->services);
+    forget_fallback(&d->fallback);
+    LOG_INFO("discovery", "discovery plugin restarted: %s", plugin->name);
+    return 0;
+}
+
+/* undo_swap() stops the candidate, and returns to the fallback and its settings. */
+static int undo_swap(struct server *server, const char *reason, struct error *error)
+{
+    struct discovery *d = &clustering_of(server)->discovery;
+    char failure[sizeof d->failure];
+
+    snprintf(failure, sizeof failure, "%s found no list of peers: %.200s", d->candidate->name,
+             reason);
+    stop_discovery(d);
+    restore_settings(server->config, &d->fallback);
+    return start_fallback(server, failure, error);
+}
+
+/* start_candidate() begins a swap, or continues the one whose instance has been stopped. */
+static int start_candidate(struct server *server, uint32_t digest, struct error *error)
+{
+    const struct plugin *wanted = server->config->discovery_plugin;
+    struct clustering *c = clustering_of(server);
+    struct discovery *d = &c->discovery;
+    bool continues = d->candidate == wanted && d->candidate_digest == digest;
+    struct error failure = {0};
+    int rc = start_discovery(server, &failure);
+
+    if (rc != 0 && continues) return undo_swap(server, failure.text, error);
+    if (rc != 0) return error_set(error, rc, "%s", failure.text);
+    if (!continues && (d->is_new || d->candidate != NULL)) begin_swap(c, wanted, digest);
+    if (!d->is_new) end_swap(c, "");
+    LOG_INFO("discovery", "discovery plugin started: %s replaces %s", wanted->name,
+             d->fallback.plugin->name);
+    return 0;
+}
+
+int discovery_open(struct server *server, struct error *error)
+{
+    if (server->config->discovery_plugin == NULL) return 0;
+    int rc = start_discovery(server, error);
+
+    clustering_of(server)->discovery.is_open = rc == 0;
+    return rc;
+}
+
+void discovery_skip(struct server *server)
+{
+    struct discovery *d = &clustering_of(server)->discovery;
+
+    d->skipped = server->config->discovery_plugin;
+    if (d->skipped != NULL) d->skipped_digest = host_services_digest(server->config, d->skipped);
+}
+
+/* check_unchanged() keeps a standalone node from reporting a swap that has started nothing. */
+static int check_unchanged(struct config *config, const struct discovery *d, struct error *error)
+{
+    const struct plugin *wanted = config->discovery_plugin;
+
+    if (strcmp(wanted->name, d->skipped->name) == 0 &&
+        host_services_digest(config, wanted) == d->skipped_digest)
+        return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "a standalone node runs no discovery plugin. Set [cluster] enabled = true, "
+                     "and restart the node");
 }
 
 int discovery_swap(struct server *server, struct error *error)
 {
+    struct discovery *d = &clustering_of(server)->discovery;
+    bool was_tried = __atomic_exchange_n(&is_restart_needed, false, __ATOMIC_RELAXED);
+
+    if (!d->is_open) return d->skipped != NULL ? check_unchanged(server->config, d, error) : 0;
     const struct plugin *wanted = server->config->discovery_plugin;
-    struct clustering *c = clustering_of(server);
-    struct discovery *old = c->active;
+    const struct plugin_instance *running = d->services.instance;
+    uint32_t digest = host_services_digest(server->config, wanted);
 
-    if (old == NULL) return 0;
-    struct discovery *other = &c->discoveries[old == &c->discoveries[0]];
-
-    old->is_new = false;
-    if (other->is_new && is_configured(other, wanted)) {
-        if (*other->failure != '\0' || is_swap_late(c)) undo_swap(server, old, other);
-        else host_services_update(&other->services);
-        return 0;
+    if (running != NULL && running->plugin == wanted && d->services.digest == digest) {
+        if (d->candidate != NULL && (*d->failure != '\0' || is_discovery_due(d)))
+            return undo_swap(server, *d->failure ? d->failure : "its time limit has passed", error);
+        /* After a list from init(), the fallback was kept in case the change is rolled back. */
+        if (d->candidate == NULL) forget_fallback(&d->fallback);
+        host_services_update(&d->services);
+        if (!was_tried) return 0;
     }
-    host_services_close(&other->services);
-    end_swap(c, "another change has replaced it");
-    if (is_configured(old, wanted)) {
-        host_services_update(&old->services);
-        return 0;
-    }
-    int rc = start_discovery(server, other, wanted, error);
-
-    if (rc != 0 || !other->is_new) return rc;
-    begin_swap(c);
-    LOG_INFO("discovery",
-             "discovery plugin started: %s takes over from %s with its first list of peers",
-             wanted->name, plugin_of(old)->name);
-    return 0;
+    if (running != NULL && d->candidate == NULL && !is_fallback(d, wanted, digest) &&
+        keep_fallback(d, error) != 0)
+        return LOOM_E_NOMEM;
+    stop_discovery(d);
+    if (!is_fallback(d, wanted, digest)) return start_candidate(server, digest, error);
+    return start_fallback(server, "another change has replaced it", error);
 }
 
 void discovery_close(struct server *server)
@@ -352,8 +490,9 @@ void discovery_close(struct server *server)
     struct clustering *c = clustering_of(server);
 
     scaling_close(server);
-    host_services_close(&c->discoveries[1].services);
-    host_services_close(&c->discoveries[0].services);
-    c->active = NULL;
+    c->discovery.is_open = false;
+    c->discovery.is_closed = true;
+    stop_discovery(&c->discovery);
+    forget_fallback(&c->discovery.fallback);
     cluster_peers_free(&c->peers);
 }

@@ -1,6 +1,6 @@
-/* A new discovery plugin takes over with its first list of peers. If it reports a failure first, or
- * stays silent, the swap is undone. This service lets a command wait for that outcome, without
- * naming the cluster plugin in NEEDS.
+/* A swap of the discovery plugin succeeds with the new plugin's first list of peers. If the plugin
+ * reports a failure first, or stays silent, the swap is undone. This service lets a command wait
+ * for that outcome, without naming the cluster plugin in NEEDS.
  *
  * Thread: any. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_DISCOVERY_API_H
@@ -21,6 +21,10 @@ struct discovery_swap_status {
 struct discovery_service {
     void (*last_swap)(const struct server *server, struct discovery_swap_status *ret);
     void (*zone)(const struct server *server, char ret[DISCOVERY_ZONE_BYTES]);
+    /* note_trial() must be called after each pre-flight check of any discovery plugin, whatever its
+     * result. The trial's fini() may have deregistered this node, so the running instance is
+     * restarted, unless a swap replaces it first. */
+    void (*note_trial)(void);
 };
 
 /* discovery_zone() returns node.zone, which discovery may change, or "". HELLO and INFO need it,

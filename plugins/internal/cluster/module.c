@@ -27,41 +27,6 @@
 static_assert(CLUSTER_PORT_OFFSET == 10000,
               "options.c and the configuration files document this offset as 10000");
 
-/* ---- the announced host name ----------------------------------------------------------------- */
-
-/* discovered_host() returns the host that discovery lists for node `id`, or NULL if there is
- * none. */
-static const char *discovered_host(const struct peers *peers, const char *id)
-{
-    size_t n = strlen(id);
-
-    for (size_t i = 0; i < peers->n; i++)
-        if (strcmp(peers->all[i].name, id) == 0) return peers->all[i].host;
-    /* A numeric id such as "10" must not match the address 10.0.0.1. */
-    if (strspn(id, "0123456789.") == n) return NULL;
-    /* A pod named cache-0 is listed as cache-0.service, and only that name resolves on other
-     * nodes. */
-    for (size_t i = 0; i < peers->n; i++) {
-        const char *host = peers->all[i].host;
-
-        if (strncmp(host, id, n) == 0 && (host[n] == '\0' || host[n] == '.')) return host;
-    }
-    return NULL;
-}
-
-static void own_host(struct server *server, char *ret, size_t capacity)
-{
-    const struct config *config = server->config;
-    const char *host = cluster_config(config)->host;
-
-    if (*host == '\0') host = discovered_host(&clustering_of(server)->peers, config->node.id);
-    if (host != NULL) snprintf(ret, capacity, "%s", host);
-    else if (!config_is_remote(config_cluster_bind(config))) snprintf(ret, capacity, "localhost");
-    else if (gethostname(ret, capacity) != 0 || ret[0] == '\0')
-        snprintf(ret, capacity, "%s", config->node.id);
-    ret[capacity - 1] = '\0';
-}
-
 /* ---- opening --------------------------------------------------------------------------------- */
 
 /* check_open_peers() refuses to start if other machines could join without authentication. */
@@ -147,9 +112,7 @@ static int clustering_join(struct server *server, struct error *error)
     const struct config *config = server->config;
     const struct cluster_config *own = cluster_config(config);
     struct bus *bus = clustering_of(server)->bus;
-    char host[CLUSTER_HOST_BYTES];
-    struct cluster_settings settings = {.host = host,
-                                        .client_port = (uint16_t)config_client_port(config),
+    struct cluster_settings settings = {.client_port = (uint16_t)config_client_port(config),
                                         .sentinel_port = (uint16_t)own->sentinel_port,
                                         .expect = own->expect,
                                         .replicas = own->replicas,
@@ -182,11 +145,15 @@ static int clustering_join(struct server *server, struct error *error)
         config->discovery_plugin != NULL ? config->discovery_plugin->ops : NULL;
 
     settings.discovers_labels = discovery != NULL && (discovery->hints & LOOM_HINT_LOCATIONS);
+    if (bus == NULL) {
+        discovery_skip(server);
+        return 0;
+    }
     /* Start discovery first, because it may supply this node's host name. */
     int rc = discovery_open(server, error);
 
-    if (rc != 0 || bus == NULL) return rc;
-    own_host(server, host, sizeof host);
+    if (rc != 0) return rc;
+    settings.host = identity_announce(server);
     settings.peer_port = bus_port(bus);
     if (config_is_cache(config))
         rc = cache_attach(clustering_of(server)->cache, &settings, &server->cluster, error);
@@ -196,7 +163,7 @@ static int clustering_join(struct server *server, struct error *error)
     if (rc == 0) rc = bus_attach(bus, server->cluster, error);
     if (rc == 0)
         LOG_INFO("cluster", "cluster address: node %s at %s, peer port %u, client port %u",
-                 config->node.id, host, settings.peer_port, settings.client_port);
+                 config->node.id, settings.host, settings.peer_port, settings.client_port);
     return rc;
 }
 
@@ -295,6 +262,7 @@ const struct module cluster_module = {
                                           &(const struct survey_service){surveys_ask_unattended}},
                                          {SERVICE_SETTINGS, &settings_service},
                                          {SERVICE_DISCOVERY, &discovery_service},
+                                         {LOOM_EXT_NODE, &identity_extension},
                                          {SERVICE_CLIENT_VIEW, &client_view_service},
                                          {SERVICE_CHECKS, cluster_checks},
                                          {SERVICE_CHECKS, settings_checks},

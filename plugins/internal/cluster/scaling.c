@@ -27,9 +27,9 @@ static struct scaling *scaling_of(const struct server *server)
 static void refresh_scale(struct server *server)
 {
     struct scaling *own = scaling_of(server);
-    const struct discovery *active = clustering_of(server)->active;
+    const struct discovery *active = &clustering_of(server)->discovery;
 
-    if (active == NULL || active->services.instance == NULL) return;
+    if (active->services.instance == NULL || !active->has_scale) return;
     const struct loom_discovery_ops *ops = active->services.instance->plugin->ops;
 
     own->refreshed_ms = clock_boot_ms();

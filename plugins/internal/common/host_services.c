@@ -62,17 +62,15 @@ static struct plugin_instance *withdraw_services(struct host_services *services)
     return instance;
 }
 
-static uint32_t host_services_digest(const struct host_services *services)
+uint32_t host_services_digest(struct config *config, const struct plugin *plugin)
 {
-    const struct loom_option *options = services->instance->plugin->options;
-    struct config *config = services->server->config;
+    const struct loom_option *options = plugin->options;
     uint32_t crc = 0;
 
     config_lock(config);
     for (size_t i = 0; i < options_count(options); i++) {
         if (options[i].flags & LOOM_OPTION_LIVE) continue;
-        const struct config_key *key =
-            config_find_in(config, services->instance->plugin->section, options[i].key);
+        const struct config_key *key = config_find_in(config, plugin->section, options[i].key);
         const char *text = key != NULL ? key->text : ""; /* A new build may lack the option. */
 
         crc = crc32c(crc, text, strlen(text) + 1);
@@ -81,32 +79,43 @@ static uint32_t host_services_digest(const struct host_services *services)
     return crc;
 }
 
-int host_services_open(struct host_services *services, struct server *server,
-                       const struct plugin *plugin, struct error *error)
+int host_services_open_with(struct host_services *services, struct server *server,
+                            const struct plugin *plugin, const struct option_setting *settings,
+                            size_t n_settings, struct error *error)
 {
     uint64_t *now_ms = &server->plugin_now_ms;
     const struct plugin_env env = {
         .partition = LOOM_NODE_WIDE, .now_ms = now_ms, .extension = extension, .arg = services};
-    size_t n;
 
     *services = (struct host_services){.server = server};
     *now_ms = clock_unix_ms();
     int rc = ext_loop_open(&server->uv, now_ms, &services->loop, error);
 
+    if (rc == 0)
+        rc = plugin_instance_create(plugin, settings, n_settings, &env, &services->instance, error);
+    if (rc == 0) services->digest = host_services_digest(server->config, plugin);
+    else withdraw_services(services);
+    return rc;
+}
+
+int host_services_open(struct host_services *services, struct server *server,
+                       const struct plugin *plugin, struct error *error)
+{
+    size_t n;
+
     config_lock(server->config);
     const struct option_setting *settings =
         config_settings(server->config, plugin->kind, plugin->name, &n);
+    int rc = host_services_open_with(services, server, plugin, settings, n, error);
 
-    if (rc == 0) rc = plugin_instance_create(plugin, settings, n, &env, &services->instance, error);
     config_unlock(server->config);
-    if (rc == 0) services->digest = host_services_digest(services);
-    else withdraw_services(services);
     return rc;
 }
 
 bool host_services_is_stale(const struct host_services *services)
 {
-    return services->digest != host_services_digest(services);
+    return services->digest !=
+           host_services_digest(services->server->config, services->instance->plugin);
 }
 
 int host_services_failed(struct host_services *services, int code, struct error *error)

@@ -14,15 +14,22 @@ struct host_services {
     struct plugin_instance *instance; /* The plugin instance, or NULL if the struct is empty. */
     struct server *server;
     struct ext_loop *loop;
-    /* A checksum of the options without LOOM_OPTION_LIVE, taken when the instance was opened. */
-    uint32_t digest;
+    uint32_t digest; /* The result of host_services_digest() when the instance was opened. */
 };
+
+/* host_services_digest() returns a checksum of the plugin's configured options, except for those
+ * with LOOM_OPTION_LIVE. */
+uint32_t host_services_digest(struct config *config, const struct plugin *plugin);
 
 /* host_services_open() creates an instance of the plugin with its configured options. The caller
  * then calls init(), because its signature depends on the kind of plugin. *services must stay at
  * the same address until it is closed. */
 int host_services_open(struct host_services *services, struct server *server,
                        const struct plugin *plugin, struct error *error);
+/* host_services_open_with() does the same with other values of the options, which it copies. */
+int host_services_open_with(struct host_services *services, struct server *server,
+                            const struct plugin *plugin, const struct option_setting *settings,
+                            size_t n_settings, struct error *error);
 /* host_services_failed() cleans up after init() has failed with code. It copies the plugin's
  * message to error, destroys the instance and its services, and returns a negative code. */
 int host_services_failed(struct host_services *services, int code, struct error *error);

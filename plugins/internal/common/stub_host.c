@@ -39,6 +39,25 @@ static int stub_serve(const struct loom_host *host, const char *bind, uint32_t p
     (void)host, (void)bind, (void)port, (void)path, (void)content_type, (void)body, (void)arg;
     return 0;
 }
+static const struct loom_peer *stub_self(const struct loom_host *host)
+{
+    /* The domain "invalid" never resolves, in case a plugin registers this node anyway. */
+    static const struct loom_peer self = {sizeof self,     7654, 17654, "loomcache-trial",
+                                          "trial.invalid", "",   ""};
+
+    (void)host;
+    return &self;
+}
+static bool stub_is_stopping(const struct loom_host *host)
+{
+    (void)host;
+    return false;
+}
+const struct loom_node stub_host_node = {.struct_size = sizeof stub_host_node,
+                                         .is_trial = true,
+                                         .self = stub_self,
+                                         .is_stopping = stub_is_stopping};
+
 static const void *stub_extension(void *arg, const char *id)
 {
     static const struct loom_loop loop = {.struct_size = sizeof loop,
@@ -50,6 +69,7 @@ static const void *stub_extension(void *arg, const char *id)
 
     (void)arg;
     if (strcmp(id, LOOM_EXT_LOOP) == 0) return &loop;
+    if (strcmp(id, LOOM_EXT_NODE) == 0) return &stub_host_node;
     return strcmp(id, LOOM_EXT_HTTP) == 0 ? &http : NULL;
 }
 

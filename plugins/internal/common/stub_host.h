@@ -4,7 +4,12 @@
 #ifndef PLUGINS_INTERNAL_COMMON_STUB_HOST_H
 #define PLUGINS_INTERNAL_COMMON_STUB_HOST_H
 
+#include <loomcache/discovery.h>
+
 #include "core/plugin/host.h"
+
+/* This is the extension LOOM_EXT_NODE of a trial. */
+extern const struct loom_node stub_host_node;
 
 /* stub_host_open() creates an instance on the stub host. Its parameters and errors are the same as
  * for plugin_instance_create(). */

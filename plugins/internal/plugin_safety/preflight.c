@@ -15,6 +15,7 @@
 #include "core/base/text.h"
 #include "core/config/config_builds.h"
 #include "core/plugin/builds.h"
+#include "plugins/internal/cluster/discovery_api.h"
 #include "plugins/internal/plugin_safety/crash_marker.h"
 #include "plugins/internal/plugin_safety/libraries.h"
 #include "plugins/internal/plugin_safety/plugin_safety.h"
@@ -136,6 +137,10 @@ static bool poll_check(struct preflight_check *c)
     close(c->fd);
     c->pid = 0;
     if (status != 0) note_failure(c);
+    const struct discovery_service *discovery = service_find(SERVICE_DISCOVERY);
+
+    if (c->plugin != NULL && c->plugin->kind == PLUGIN_DISCOVERY && discovery != NULL)
+        discovery->note_trial();
     return true;
 }
 

@@ -120,6 +120,11 @@ class Scene:
             if port >= 1024 and _is_free(port):
                 return port
 
+    def lone_member(self):
+        """Returns the options of a cluster of one node, because a standalone node runs no discovery plugin."""
+        return {"cluster__enabled": "true", "cluster__expect": 1, "cluster__replicas": 1, "cluster__port": free_port(),
+                "server__persistence_enabled": "true", "persistence__dir": self.directory / "data"}
+
     def bare(self, *args, **how):
         """Starts the program with exactly these arguments."""
         node = Node(self, args, {}, **how)

@@ -14,13 +14,11 @@ from kit.tier import fill, on_disk, present
 
 def serve_with(scene, release):
     directory, port = FIXTURES, free_port()
-    files = [directory / f"{release}_{name}.so" for name in ("jsonpage", "listfile", "random", "tally")]
+    files = [directory / f"{release}_{name}.so" for name in ("jsonpage", "random", "tally")]
     node = scene.node(plugins__load=",".join(map(str, files)), storage__max_items=100, eviction__policy="random_c",
                       eviction_DOT_random_c__draws=3, plugins__commands="tally", command_DOT_tally__ceiling=10,
                       exporter__plugins="jsonpage", exporter_DOT_jsonpage__port=port,
-                      exporter_DOT_jsonpage__prefix="loomcache_",
-                      discovery__plugin="listfile",
-                      discovery_DOT_listfile__path=scene.file("peers", "a 127.0.0.1 1\nb 127.0.0.1 2\nc 127.0.0.1 3\n"))
+                      exporter_DOT_jsonpage__prefix="loomcache_")
     with node.wire() as wire:
         assert wire.ask("TALLY.ADD", "t", 99) == 10 and wire.ask("TALLY.TAKE", "t", 3, 1) == 7
         assert wire.ask("TALLY.TAKE", "t", 8, 1) is None and wire.ask("TALLY.GET", "t") == 7
@@ -29,7 +27,11 @@ def serve_with(scene, release):
     page = json.loads(node.http("/metrics.json", port)[1])
     assert page["loomcache_plugin_random_c_evicted_bytes_total kind='eviction'"] > 0
     assert all(name.startswith("loomcache_") for name in page)
-    assert "3 peers (3 added" in node.log() or not where.has_wal()
+    if where.has_wal():
+        peers = scene.file("peers", "a 127.0.0.1 1\nb 127.0.0.1 2\nc 127.0.0.1 3\n")
+        node = scene.node(plugins__load=directory / f"{release}_listfile.so", discovery__plugin="listfile",
+                          discovery_DOT_listfile__path=peers, **scene.lone_member())
+        assert "3 peers (3 added" in node.log()
 
 
 def store_with(scene, release):

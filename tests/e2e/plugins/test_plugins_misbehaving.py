@@ -71,15 +71,17 @@ def test_slow_calls_are_counted_and_named(scene):
         assert wire.ask("CONFIG", "SET", "exporter.plugins", "prometheus, slow") == "OK"
         node.wait_log("a callback of exporter slow (dawdling.so+0x")
         assert n_slow("exporter", "slow") == 1
-        if where.has_wal():
-            assert wire.ask("PLUGIN", "SWAP", "discovery", "slow") == "OK"
-            node.wait_log("init() of discovery plugin slow (wrong.so+0x")
-            assert n_slow("discovery", "slow") == 1
         about = wire.ask("PLUGIN", "INFO", "eviction.wrong")
         assert about[about.index(b"slow-calls") + 1] == n_evictions and n_slow("command", "rude") == 0
     log = node.log()
     assert "evict() of eviction policy wrong (wrong.so+0x" in log and "CPU time limit plugins.slow" in log, log
     assert n_stolen or "wrong.slow() of command plugin slow (wrong.so+0x" in log, log
+    if where.has_wal():
+        node = scene.node(plugins__load=fixture("wrong"), **scene.lone_member())
+        with node.wire() as wire:
+            assert wire.ask("PLUGIN", "SWAP", "discovery", "slow") == "OK"
+        node.wait_log("init() of discovery plugin slow (wrong.so+0x")
+        assert n_slow("discovery", "slow") == 1
     assert log.count("of command plugin slow") == 1, "once a minute"
 
 

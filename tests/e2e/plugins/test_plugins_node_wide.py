@@ -28,6 +28,10 @@ def instances(wire, name):
     return about[about.index(b"instances") + 1]
 
 
+def with_two_peers(scene):
+    return {**scene.lone_member(), "discovery_DOT_static__nodes": "a:1, b:2"}
+
+
 def prometheus_starts(node):
     return node.log().count("serving /metrics")
 
@@ -94,7 +98,7 @@ def test_concurrent_swaps_lose_no_exporter(scene):
 
 @pytest.mark.needs_wal
 def test_a_second_discovery_swap_corrects_the_first(scene):
-    node = scene.node(discovery_DOT_static__nodes="a:1, b:2", server__enable_protected_configs="local")
+    node = scene.node(**with_two_peers(scene), server__enable_protected_configs="local")
     with node.wire() as wire, socket.socket(type=socket.SOCK_DGRAM) as dns:
         dns.bind(("127.0.0.1", 0))  # This server never answers.
         dns.settimeout(30)
@@ -104,7 +108,7 @@ def test_a_second_discovery_swap_corrects_the_first(scene):
             other.send(command(*swap, f"{name}.example."))
             while name.encode() not in dns.recv(512):
                 pass
-            assert instances(wire, "dns") == instances(wire, "static") == 1
+            assert instances(wire, "dns") == 1 and instances(wire, "static") == 0
             assert node.metrics()["loomcache_peers"] == 2
         assert wire.ask("PLUGIN", "SWAP", "discovery", "static", "nodes", "a:1, b:2, c:3") == "OK"
         assert all("discovery swap failed" in other.reply() for other in waiting.values())
@@ -117,7 +121,7 @@ def test_a_second_discovery_swap_corrects_the_first(scene):
 @pytest.mark.needs_wal
 def test_a_discovery_plugin_that_finds_no_list_is_swapped_back(scene):
     path = scene.file("n.ini", "")
-    node = scene.node(path, discovery_DOT_static__nodes="a:1, b:2", env={"KUBERNETES_SERVICE_HOST": ""})
+    node = scene.node(path, **with_two_peers(scene), env={"KUBERNETES_SERVICE_HOST": ""})
     with node.wire() as wire:
         swap = "discovery", "kubernetes", "service=cache", "namespace=default"
         assert "kubernetes found no list of peers" in ctl(node, "plugin", "swap", *swap, code=1)[1]
@@ -135,7 +139,7 @@ def test_a_discovery_plugin_that_finds_no_list_is_swapped_back(scene):
 @pytest.mark.slow
 @pytest.mark.needs_wal
 def test_a_silent_discovery_plugin_is_swapped_back(scene):
-    node = scene.node(discovery_DOT_static__nodes="a:1, b:2", server__enable_protected_configs="local")
+    node = scene.node(**with_two_peers(scene), server__enable_protected_configs="local")
     with node.wire(limit_s=40) as wire, socket.socket(type=socket.SOCK_DGRAM) as dns:
         dns.bind(("127.0.0.1", 0))
         assert "dns found no list of peers" in wire.ask("PLUGIN", "SWAP", "discovery", "dns", "name", "a.example.",
@@ -147,7 +151,7 @@ def test_a_silent_discovery_plugin_is_swapped_back(scene):
 def test_a_failed_discovery_plugin_leaves_the_peers(scene):
     file = scene.file("mine.so", fixture("rebuilt").read_bytes().replace(b"build-1", b"build-F"))
     path = scene.file("n.ini", "")
-    node = scene.node(path, plugins__load=file, discovery_DOT_static__nodes="a:1, b:2")
+    node = scene.node(path, plugins__load=file, **with_two_peers(scene))
     with node.wire() as wire:
         assert "does not start" in wire.ask("PLUGIN", "SWAP", "discovery", "mine", "option_a", 3)
         assert "does not start" in wire.ask("CONFIG", "SET", "discovery.plugin", "mine")
@@ -160,8 +164,7 @@ def test_a_failed_discovery_plugin_leaves_the_peers(scene):
 
 @pytest.mark.needs_wal
 def test_an_exporter_and_a_cluster_wide_setting_do_not_change_together(scene):
-    node = scene.node(cluster__enabled="true", cluster__expect=1, cluster__replicas=1, cluster__port=free_port(),
-                      server__persistence_enabled="true", persistence__dir=scene.directory / "data")
+    node = scene.node(**scene.lone_member())
     with node.wire() as wire:
         assert "Use two commands" in wire.ask("CONFIG", "SET", "exporter.plugins", "", "eviction.policy", "lru")
         assert get(wire, "eviction.policy") == "wtinylfu" and node.metrics()

@@ -5,6 +5,7 @@ import subprocess
 import pytest
 
 from kit import where
+from kit.cluster import Cluster
 from kit.plugins import fill, fixture
 from kit.scene import free_port
 from kit.until import until
@@ -23,6 +24,8 @@ class Author:
                               "[exporter]\nplugins = mine\n[plugins]\nload = mine.so\n")
         self.node = scene.node(self.ini, plugins__path=f"{scene.directory}:{where.build() / 'plugins'}",
                                exporter_DOT_mine__port=self.port, storage__partitions=1, **options)
+        if "cluster__enabled" in options:
+            until(lambda: Cluster.is_ready(self.node), "the cluster to form")
 
     def build(self, name, in_place=True, option="option_a"):
         code = fixture("rebuilt").read_bytes().replace(b"build-1", b"build-" + name.encode())
@@ -48,22 +51,23 @@ class Author:
 
 @pytest.mark.needs_wal
 @pytest.mark.timeout(300)
-def test_every_way_loads_the_new_build_of_every_kind(scene):
-    author = Author(scene, storage__max_items=50)
+@pytest.mark.parametrize("kinds", [("eviction", "exporter"), ("discovery",)], ids="-".join)
+def test_every_way_loads_the_new_build_of_every_kind(scene, kinds):
+    author = Author(scene, storage__max_items=50, **(scene.lone_member() if "discovery" in kinds else {}))
     for build, in_place, words in (("2", True, lambda kind: ("PLUGIN", "SWAP", kind, "mine")),
                                    ("3", False, lambda kind: ("CONFIG", "SET", KINDS[kind], "mine")),
                                    ("4", True, lambda kind: ("PLUGIN", "LOAD", "mine.so"))):
         author.build(build, in_place)
         with author.node.wire() as wire:
             assert set(fill(wire, 100)) == {"OK"}, "the old build survives the change of its file"
-        assert b"file-changed" in author.info("eviction")
-        for kind in KINDS:
+        assert b"file-changed" in author.info(kinds[0])
+        for kind in kinds:
             assert author.ask(*words(kind)) == "OK"
             author.runs(kind, build)
             assert b"file-changed" not in author.info(kind)
     author.build("1", False)
     author.node.process.send_signal(signal.SIGHUP)
-    for kind in KINDS:
+    for kind in kinds:
         author.runs(kind, "1")
     assert author.ask("DBSIZE") == 50 and sum(b"mine" in row for row in author.ask("PLUGIN", "LIST")) == len(KINDS)
     assert author.ask("CONFIG", "SET", "exporter.plugins", "prometheus") == "OK"
@@ -75,7 +79,7 @@ def test_every_way_loads_the_new_build_of_every_kind(scene):
 @pytest.mark.needs_wal
 @pytest.mark.timeout(300)
 def test_a_faulty_build_leaves_the_old_one(scene):
-    author = Author(scene)
+    author = Author(scene, **scene.lone_member())
     author.build("C", option="option_b")
     for kind in KINDS:
         assert "pre-flight check failed" in author.ask("PLUGIN", "SWAP", kind, "mine")

@@ -87,7 +87,7 @@ def test_the_commands_that_each_skeleton_prints(scene):
     cli = "redis-cli -p 7654"
     proofs = {"eviction": f"{cli} --raw config get eviction.policy\n...\nmine",
               "command": f"{cli} mine.add t 7\n(integer) 7",
-              "discovery": "grep -c 'peer discovered: node-2' node.log\n1",
+              "discovery": "grep -c 'peer discovered: node-1' node.log\n1",
               "exporter": f"{cli} --raw plugin info mine\n...\ninstances\n1\n...",
               "storage": f"{cli} --raw plugin info mine\n...\ninstances\n1\n...",
               "source": f'{cli} get user:1\n"Ada"',

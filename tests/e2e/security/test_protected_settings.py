@@ -141,8 +141,10 @@ def test_no_name_of_a_plugin_is_a_path(scene):
 def test_other_options_and_present_values_are_accepted(scene):
     wire = scene.node(**{**THIRD_PARTY, "plugins__load": f"{fixture('options')}, {fixture('toy')}"},
                       exporter_DOT_options__text="kept", exporter_DOT_options__token="hush").wire()
-    for kind in "exporter", "discovery":
-        assert wire.ask("PLUGIN", "SWAP", kind, "options", "label", "mine", "number", 7) == "OK"
+    assert wire.ask("PLUGIN", "SWAP", "exporter", "options", "label", "mine", "number", 7) == "OK"
+    if where.has_wal():
+        member = scene.node(plugins__load=fixture("options"), **scene.lone_member()).wire()
+        assert member.ask("PLUGIN", "SWAP", "discovery", "options", "label", "mine", "number", 7) == "OK"
     assert wire.ask("CONFIG", "SET", "command.options.label", "mine", "exporter.options.text", "kept") == "OK"
     assert wire.ask("CONFIG", "SET", "eviction.toy.name", "any text") == "OK"
     assert PROTECTED in wire.ask("CONFIG", "SET", "exporter.options.token", "hush"), "the reply confirms a guess"

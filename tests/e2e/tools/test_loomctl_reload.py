@@ -59,10 +59,11 @@ def test_an_unusable_certificate_fails_the_reload(scene):
 
 
 @pytest.mark.slow
+@pytest.mark.needs_wal
 def test_the_result_waits_for_a_new_discovery_plugin(scene):
     """The DNS server never answers, so the swap fails later than a survey would wait."""
     path = scene.file("node.ini", "")
-    node = scene.node(path, discovery_DOT_static__nodes="a:1, b:2")
+    node = scene.node(path, discovery_DOT_static__nodes="a:1, b:2", **scene.lone_member())
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as dns:
         dns.bind(("127.0.0.1", 0))
         path.write_text("[discovery]\nplugin = dns\n[discovery.dns]\nname = cache.test\n"

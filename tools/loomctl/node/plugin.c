@@ -26,8 +26,9 @@ static const struct example {
     {"eviction", "eviction_random/random.c", "random_c", "--set eviction.policy=@", NULL},
     {"command", "command_tally/tally.c", "tally", "--set plugins.commands=@", NULL},
     {"discovery", "discovery_file/listfile.c", "listfile",
-     "--set discovery.plugin=@ --set discovery.@.path=$PWD/peers",
-     "echo 'node-2 localhost 7655' >peers"},
+     "--set discovery.plugin=@ --set discovery.@.path=$PWD/peers --set node.id=node-1 "
+     "--set cluster.mode=cache --set cluster.expect=1",
+     "echo 'node-1 localhost 7654' >peers"},
     {"exporter", "exporter_json/jsonpage.c", "jsonpage", "--set exporter.plugins=@", NULL},
     {"storage", "storage_perfile/perfile.c", "perfile",
      "--set storage.backend=@ --set storage.@.dir=values", NULL},

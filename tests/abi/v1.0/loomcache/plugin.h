@@ -272,8 +272,8 @@ struct loom_host {
     uint64_t *(*counter)(const struct loom_host *host, const char *name, const char *help);
     uint64_t *(*gauge)(const struct loom_host *host, const char *name, const char *help);
 
-    /* [init] extension() looks up an additional service by its id, such as LOOM_EXT_LOOP (loop.h)
-     * or LOOM_EXT_HTTP (http.h).
+    /* [init] extension() looks up an additional service by its id, such as LOOM_EXT_LOOP (loop.h),
+     * LOOM_EXT_HTTP (http.h) or LOOM_EXT_NODE (discovery.h).
      * Returns: the service's static table of functions, or NULL if the host does not provide that
      * service to this instance. */
     const void *(*extension)(const struct loom_host *host, const char *id);

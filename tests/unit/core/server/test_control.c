@@ -189,6 +189,7 @@ static int start(struct error *error)
     *error = (struct error){0};
     int rc = modules_start(&kit.server, MODULE_OPEN, error);
 
+    if (rc == 0) rc = discovery_open(&kit.server, error); /* A standalone node would leave it out. */
     if (rc == 0) rc = modules_start(&kit.server, MODULE_ATTACH, error);
     if (rc != 0) stop();
     return rc;
