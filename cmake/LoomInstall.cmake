@@ -33,6 +33,8 @@ install(FILES LICENSE DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache RENAME 
 # `loomctl plugin new` copies these examples. In a build tree, it finds them through a symbolic link
 # next to the program.
 install(DIRECTORY examples DESTINATION ${CMAKE_INSTALL_DATADIR}/loomcache PATTERN check EXCLUDE)
+install(FILES plugins/common/http_client.c plugins/common/http_client.h
+        DESTINATION ${CMAKE_INSTALL_DATADIR}/loomcache/examples/discovery_etcd)
 install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache PATTERN man EXCLUDE)
 install(FILES CHANGELOG.md DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache)
 file(CREATE_LINK ${PROJECT_SOURCE_DIR}/examples ${PROJECT_BINARY_DIR}/examples SYMBOLIC)

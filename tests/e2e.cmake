@@ -31,6 +31,18 @@ foreach(source IN LISTS fixtures)
     add_dependencies(e2e fixture_${name})
 endforeach()
 
+pkg_check_modules(CURL IMPORTED_TARGET libcurl>=7.87)
+if(CURL_FOUND)
+    add_library(fixture_discovery_etcd MODULE ../examples/discovery_etcd/etcd.c ../plugins/common/http_client.c)
+    set_target_properties(fixture_discovery_etcd PROPERTIES
+        PREFIX "" OUTPUT_NAME etcd C_VISIBILITY_PRESET hidden
+        LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests/fixtures)
+    target_include_directories(fixture_discovery_etcd PRIVATE ../plugins/common)
+    target_link_libraries(fixture_discovery_etcd PRIVATE
+        LoomCache::headers PkgConfig::CURL PkgConfig::JANSSON PkgConfig::CRYPTO)
+    add_dependencies(e2e fixture_discovery_etcd)
+endif()
+
 # This is the strings plugin as a third-party plugin, with "x." before the name of each command.
 set(strings_table ${PROJECT_SOURCE_DIR}/plugins/command/strings/table.c)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${strings_table})
