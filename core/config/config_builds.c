@@ -162,11 +162,13 @@ int config_foresee(struct config *config, struct config_change *changes, size_t 
     return safety_hooks.foresee(config, NULL, error);
 }
 
-static void switch_back(struct config *config, size_t i, const struct plugin *build)
+void config_restore_build(struct config *config, const struct plugin *build)
 {
     struct error error;
+    size_t i = 0;
 
-    if (switch_build(config, i, build, &error) != 0)
+    while (strcmp(registry_at(config->registry, i)->section, build->section) != 0) i++;
+    if (registry_at(config->registry, i) != build && switch_build(config, i, build, &error) != 0)
         LOG_ERROR("plugin", "cannot restore the options of the previous build: %s", error.text);
 }
 
@@ -182,7 +184,7 @@ int config_settle_builds(struct config *config, int rc, struct error *error)
 
         if (old == NULL) continue;
         state->replaced[i] = NULL;
-        if (rc != 0 && !config_uses(config, build)) switch_back(config, i, old);
+        if (rc != 0 && !config_uses(config, build)) config_restore_build(config, old);
         else
             LOG_INFO("plugin", "new build loaded: %s version %s from %s", build->section,
                      build->version, build->file);

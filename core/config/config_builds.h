@@ -24,6 +24,8 @@ enum plugin_kind config_kind_selected(const struct config_key *key);
 /* config_settle_builds() puts the new builds into use if rc, the result of the change, is 0. After
  * a failure it restores the old builds. It returns rc, or the error of a setter. */
 int config_settle_builds(struct config *config, int rc, struct error *error);
+/* config_restore_build() makes an earlier build current again, after its successor has failed. */
+void config_restore_build(struct config *config, const struct plugin *build);
 
 /* config_set_loaded() is a config_set() that renews no plugin itself. */
 int config_set_loaded(struct config *config, const struct config_pair *pairs, size_t n_pairs,

@@ -35,9 +35,6 @@ uint64_t plugin_file_hash(const struct loom_plugin *about);
 bool registry_is_outdated(const struct plugin *plugin);
 /* registry_is_from() returns true if the plugin is from `file`, as given to registry_load(). */
 bool registry_is_from(const struct plugin *plugin, const char *file);
-/* registry_build_number() returns 0 for the first build of a plugin, and a different number for
- * each later build. */
-size_t registry_build_number(const struct plugin *plugin);
 /* registry_load_build() loads the build that the file of `old` contains now, without making it
  * current. Its errors are those of registry_load(). */
 int registry_load_build(const struct plugin *old, const struct plugin **ret, struct error *error);

@@ -27,7 +27,6 @@ struct build {
     struct plugin *plugin;
     const struct loom_plugin *about;
     const struct loom_descriptor *descriptor;
-    size_t number; /* The result of registry_build_number(). */
 };
 
 struct registry {
@@ -404,8 +403,6 @@ bool registry_is_from(const struct plugin *plugin, const char *file)
            find_file(plugin->registry, path) == plugin->file;
 }
 
-size_t registry_build_number(const struct plugin *plugin) { return build_of(plugin)->number; }
-
 void registry_set_build(size_t i, const struct plugin *build)
 {
     build->registry->plugins[i] = build;
@@ -419,7 +416,7 @@ int registry_share(struct registry *registry, const struct plugin *plugin, struc
 static int take_build(const struct plugin *old, const struct plugin **ret, struct error *error)
 {
     struct registry *registry = old->registry;
-    struct build b = {.number = registry->n_builds - registry->n_plugins + 1};
+    struct build b = {0};
     int rc = plugin_file_open(old->file, &b.about, error);
 
     if (rc != 0) return rc;
@@ -428,7 +425,7 @@ static int take_build(const struct plugin *old, const struct plugin **ret, struc
         if (registry->builds[i].about == b.about && strcmp((*ret)->section, old->section) == 0)
             return 0;
     }
-    if (b.number > BUILDS_MAX)
+    if (registry->n_builds - registry->n_plugins >= BUILDS_MAX)
         return error_set(error, LOOM_E_CONFIG,
                          "too many new builds: the limit is %d, because old code stays in memory. "
                          "Restart the node",

@@ -110,7 +110,7 @@ uint64_t advisor_candidates_digest(const struct config *config)
             config_settings(config, PLUGIN_EVICTION, names.of[i], &n);
         const struct plugin *loaded = loaded_policy(config, names.of[i]);
 
-        if (loaded != NULL) digest += registry_build_number(loaded);
+        if (loaded != NULL) digest += loaded->content_hash;
         digest = digest_text(digest, names.of[i]);
         for (size_t k = 0; k < n; k++)
             digest = digest_text(digest_text(digest, settings[k].key), settings[k].value);

@@ -12,6 +12,7 @@
 #include "core/base/hash.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/config/config_builds.h"
 #include "core/plugin/slow.h"
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/options.h"
@@ -255,6 +256,7 @@ static void restore_settings(struct config *config, struct discovery_fallback *f
     const struct plugin *plugin = fallback->plugin;
 
     config_lock(config);
+    config_restore_build(config, plugin);
     config->discovery_plugin = plugin;
     restore_setting(config_find(config, "discovery.plugin"), plugin->name);
     for (size_t i = 0; i < options_count(plugin->options); i++)

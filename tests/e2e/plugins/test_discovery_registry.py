@@ -121,3 +121,5 @@ def test_the_old_build_returns_with_its_own_options(scene):
         file.write_bytes(code.replace(b"number\0", b"amount\0"))
         assert "does not answer" in wire.ask("PLUGIN", "SWAP", "discovery", "registered", "behavior", "reports_failure")
         assert entry(scene) == "one 7"
+        assert b"file-changed" in wire.ask("PLUGIN", "INFO", "discovery.registered")
+        assert wire.ask("CONFIG", "GET", "discovery.registered.number")[1] == b"7"

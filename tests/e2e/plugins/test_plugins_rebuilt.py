@@ -51,7 +51,7 @@ class Author:
 
 @pytest.mark.needs_wal
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("kinds", [("eviction", "exporter"), ("discovery",)], ids="-".join)
+@pytest.mark.parametrize("kinds", [("eviction", "exporter"), tuple(KINDS)], ids=["standalone", "member"])
 def test_every_way_loads_the_new_build_of_every_kind(scene, kinds):
     author = Author(scene, storage__max_items=50, **(scene.lone_member() if "discovery" in kinds else {}))
     for build, in_place, words in (("2", True, lambda kind: ("PLUGIN", "SWAP", kind, "mine")),

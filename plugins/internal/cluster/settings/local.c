@@ -120,7 +120,8 @@ static void add_staged(void *settings, const struct config_key *key, const char 
     bool is_local = !config_needs_agreement(config, key);
 
     if (is_default_of(key, change.value)) change.flags |= SETTING_IS_DEFAULT;
-    s->needs_record |= is_local || (plugin != NULL && registry_is_outdated(plugin));
+    /* Any member may have a new build of a third-party policy. */
+    s->needs_record |= is_local || (plugin != NULL && plugin->content_hash != 0);
     change.author = config->node.id;
     setting_put(is_local ? &s->local : &s->changes, &change);
 }
