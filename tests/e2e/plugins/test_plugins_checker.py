@@ -44,6 +44,17 @@ def test_commands():
         "split_short": "one array element for each key", "split_mixed": "does not depend on the other keys"})
 
 
+@pytest.mark.slow
+def test_types_that_lose_data():
+    replicas = "as a read shows: encode(), decode() or apply_edit() loses data"
+    correct, nondeterministic, *_ = expect("faulty_encoding", {
+        "none": None, "coin": None, "encode": replicas, "decode": replicas, "apply_edit": replicas,
+        "write_only": "a write has another result after a restart", "dump": "dump() or restore() loses data",
+        "first_chunk": "encode() or decode() loses data", "narrow_length": "encode() or decode() loses data",
+    }, "--steps", "30000")
+    assert "SKIP" not in correct and "except for commands that are not deterministic: history.add" in nondeterministic
+
+
 def test_a_hash_that_is_seeded_by_an_address():
     if where.sanitized():
         pytest.skip("a sanitizer has its heap at a fixed address")
