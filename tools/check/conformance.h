@@ -8,6 +8,7 @@
 #include "core/store/store.h"
 
 #define CONFORMANCE_NOW_MS 1700000000000ull
+#define CONFORMANCE_STEPS 2000000u /* The default of --steps. */
 /* This begins the message of a check that could not test anything. It is a directive of TAP. */
 #define CONFORMANCE_SKIP "# SKIP not checked: "
 

@@ -1,6 +1,6 @@
 /* These checks test an eviction policy. They apply random operations to a store, of the kinds that
- * clients and operators cause. The last check measures the policy's CPU cost and miss
- * ratio. */
+ * clients and operators cause, first with few entries and then with a million. The last check
+ * measures the policy's CPU cost and miss ratio. */
 #include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
@@ -184,6 +184,15 @@ static void verify_model(struct model *m)
         m->fault = "verify() returned false";
 }
 
+static int close_model(struct model *m, uint64_t bytes_before, struct error *error)
+{
+    store_close(m->store);
+    if (mem_used(MEM_PLUGIN) == bytes_before) return 0;
+    return error_set(error, LOOM_E_STATE,
+                     "memory leak: %" PRIu64 " bytes are still allocated after fini()",
+                     mem_used(MEM_PLUGIN) - bytes_before);
+}
+
 static int run_model(struct model *m, bool claims, struct error *error)
 {
     uint64_t before = mem_used(MEM_PLUGIN), i;
@@ -211,11 +220,7 @@ static int run_model(struct model *m, bool claims, struct error *error)
     if (m->weighs && m->fault == NULL) size_sum_end(m);
     if (m->fault != NULL)
         return error_set(error, LOOM_E_STATE, "step %" PRIu64 ": %s", i, m->fault);
-    store_close(m->store);
-    if (mem_used(MEM_PLUGIN) == before) return 0;
-    return error_set(error, LOOM_E_STATE,
-                     "memory leak: %" PRIu64 " bytes are still allocated after fini()",
-                     mem_used(MEM_PLUGIN) - before);
+    return close_model(m, before, error);
 }
 
 /* run_models() runs one model with policy swaps, and a shorter one with the sum of the sizes. */
@@ -239,6 +244,207 @@ static int try_claims(const struct subject *s, struct error *error)
 static int try_failing(const struct subject *s, struct error *error)
 {
     return run_model(&(struct model){.subject = s, .fails = true}, false, error);
+}
+
+/* ---- a million entries ----------------------------------------------------------------------- */
+
+#define FULL_ENTRIES 1100000u /* This number overflows an index of 20 bits. */
+#define BASE_ENTRIES 2000u
+/* An operation is a request, an eviction, or the move of an entry in a swap. A policy is too slow
+ * if WINDOW_OPERATIONS of them take more than a second, and also SLOWDOWN_MAX times as long as with
+ * BASE_ENTRIES. Cache misses alone stay below that factor, and it excuses a slow machine. */
+#define WINDOW_OPERATIONS 50000u
+#define WINDOW_NS 1000000000u
+#define SLOWDOWN_MAX 50u
+#define CLOCK_OPERATIONS 256u
+
+struct filling {
+    struct model m;
+    uint32_t n_entries, next_key;
+    uint64_t n_requests;
+    uint64_t window_max_ns; /* The limit for WINDOW_OPERATIONS. */
+    uint64_t operation_ns;  /* The mean cost of an operation in the slowest phase. */
+};
+
+/* The host may find no sample, and a policy that relies on one then has no victim. */
+static typeof(((struct loom_eviction_env *)NULL)->sample) hosts_sample;
+static uint64_t n_empty_samples;
+
+static size_t counted_sample(const struct loom_host *host, loom_entry **ret, size_t n)
+{
+    size_t n_found = hosts_sample(host, ret, n);
+
+    n_empty_samples += n_found == 0;
+    return n_found;
+}
+
+static void count_empty_samples(struct policy *policy)
+{
+    hosts_sample = policy->env.sample;
+    policy->env.sample = counted_sample;
+}
+
+/* request_key() reads a key, and writes it after a miss. It sometimes changes a key after a hit. */
+static void request_key(struct filling *f, uint32_t number)
+{
+    static const char zeros[64];
+    struct model *m = &f->m;
+    const struct store_key key = key_of(m->store, &number);
+    const uint64_t percent = draw(m, 100);
+
+    partition_lock(m->p, m->now_ms);
+    loom_entry *e = partition_find(&key, STORE_READ);
+    const struct store_put put = {.value = {zeros, draw(m, sizeof zeros)},
+                                  .expires_ms = draw(m, 2) ? m->now_ms + 1 + draw(m, 1u << 30) : 0,
+                                  .old = e};
+
+    if (e == NULL || percent < 10) partition_put(&key, &put, NULL);
+    else if (percent < 15) partition_expire(&key, e, put.expires_ms, NULL);
+    else if (percent < 20) partition_remove(&key, e);
+    partition_unlock(m->p);
+    store_rebalance(m->store, m->now_ms);
+    f->n_requests++;
+}
+
+/* Each of the phase_*() functions does step i of a phase, and returns false after the last. */
+static bool phase_fill(struct filling *f, uint32_t i)
+{
+    request_key(f, f->next_key++);
+    return i + 1 < f->n_entries;
+}
+
+/* Half of the requests are for new keys. The others prefer recent keys, and some have been evicted,
+ * so that the policy's history is used too. */
+static bool phase_use(struct filling *f, uint32_t i)
+{
+    struct model *m = &f->m;
+
+    if (i % 2 == 0) request_key(f, f->next_key++);
+    else request_key(f, f->next_key - 1 - (uint32_t)draw(m, 1 + draw(m, f->next_key)));
+    if (i % 64 == 0 && m->p->shared.policy->ops.evict != NULL) step_claims(m);
+    return i < f->n_entries * 3 / 2;
+}
+
+static bool phase_shrink(struct filling *f, uint32_t i)
+{
+    if (i == 0) store_set_limits(f->m.store, store_used_bytes(f->m.store) / 4 * 3, 0);
+    return phase_use(f, i) && i < f->n_entries / 8;
+}
+
+/* The swap is to a new instance of the same policy, so that it tests both directions. */
+static bool phase_swap(struct filling *f, uint32_t i)
+{
+    const struct subject *s = f->m.subject;
+    const struct store_policy choice = {s->plugin, s->settings, s->n_settings, false};
+
+    if (i > 0) return store_swap_step(f->m.store, 0, f->m.now_ms);
+    if (store_swap_policy(f->m.store, &choice, &(struct error){0}) != 0)
+        f->m.fault = "init() failed during a policy swap";
+    else count_empty_samples(f->m.p->shared.policy);
+    return true;
+}
+
+/* A policy that has lost track of an entry runs out of victims here. */
+static bool phase_drain(struct filling *f, uint32_t i)
+{
+    struct loom_evict_request request = {.struct_size = sizeof request, .items = 1};
+    struct partition *p = f->m.p;
+
+    (void)i;
+    partition_lock(p, f->m.now_ms);
+    loom_entry *e = partition_claim(&p->shared, &request);
+
+    if (e != NULL) partition_evict(p, e, entry_hash(p, e));
+    partition_unlock(p);
+    return e != NULL;
+}
+
+static uint64_t count_operations(const struct filling *f)
+{
+    const struct pool_part *part = &f->m.p->shared;
+
+    return f->n_requests + part->evictions + (part->former != NULL ? part->policy->n_items : 0);
+}
+
+static void verify_victims(struct model *m)
+{
+    const struct pool_part *part = &m->p->shared;
+
+    if (part->policy->n_faults > 0 || (part->former != NULL && part->former->n_faults > 0))
+        verify_model(m);
+    else if (m->p->stats.evict_fallbacks > n_empty_samples)
+        m->fault = "evict() returned no victim although the policy has entries, so a node would "
+                   "evict random keys";
+}
+
+static void run_phase(struct filling *f, bool (*step)(struct filling *f, uint32_t i))
+{
+    const uint64_t began_ns = clock_thread_ns();
+    uint64_t window_began_ns = began_ns, n = 0, n_at_window = 0, n_at_clock = 0;
+    bool continues = true;
+
+    for (uint32_t i = 0; continues && f->m.fault == NULL; i++) {
+        const uint64_t before = count_operations(f);
+
+        continues = step(f, i);
+        n += MAX(count_operations(f), before + 1) - before;
+        verify_victims(&f->m);
+        conformance_progress();
+        if (continues && n - n_at_clock < CLOCK_OPERATIONS) continue;
+        const uint64_t now_ns = clock_thread_ns();
+
+        if (now_ns - window_began_ns > f->window_max_ns && f->m.fault == NULL)
+            f->m.fault = "the policy becomes too slow as it grows: the cost of a callback must not "
+                         "be proportional to the number of entries";
+        n_at_clock = n;
+        if (n - n_at_window >= WINDOW_OPERATIONS) window_began_ns = now_ns, n_at_window = n;
+    }
+    f->operation_ns = MAX(f->operation_ns, (clock_thread_ns() - began_ns) / MAX(n, 1));
+    if (f->m.fault == NULL) verify_model(&f->m);
+}
+
+static int run_filling(struct filling *f, struct error *error)
+{
+    static const struct {
+        const char *activity;
+        bool (*step)(struct filling *f, uint32_t i);
+    } phases[] = {{"while the cache was filled", phase_fill},
+                  {"while the full cache was used", phase_use},
+                  {"after the memory limit was lowered", phase_shrink},
+                  {"during a policy swap", phase_swap},
+                  {"while all entries were evicted", phase_drain}};
+    const uint64_t before = mem_used(MEM_PLUGIN);
+    struct model *m = &f->m;
+
+    if ((m->store = conformance_store_open(m->subject, NULL, f->n_entries, 1, error)) == NULL)
+        return error->code;
+    m->p = store_partition(m->store, 0);
+    m->now_ms = CONFORMANCE_NOW_MS;
+    random_seed(&m->random, 1);
+    n_empty_samples = 0;
+    count_empty_samples(m->p->shared.policy);
+    for (size_t i = 0; i < sizeof phases / sizeof *phases; i++) {
+        conformance_activity(phases[i].activity);
+        run_phase(f, phases[i].step);
+        if (m->fault != NULL)
+            return error_set(error, LOOM_E_STATE, "with %" PRIu64 " entries, %s: %s",
+                             m->p->stats.n_items, phases[i].activity, m->fault);
+    }
+    conformance_activity(NULL);
+    return close_model(m, before, error);
+}
+
+static int try_million(const struct subject *s, struct error *error)
+{
+    const uint64_t n = MIN(s->n_steps, CONFORMANCE_STEPS) * FULL_ENTRIES / CONFORMANCE_STEPS;
+    struct filling base = {.m.subject = s, .n_entries = BASE_ENTRIES, .window_max_ns = UINT64_MAX};
+    struct filling full = {.m.subject = s, .n_entries = (uint32_t)MAX(n, BASE_ENTRIES)};
+
+    if (run_filling(&base, error) != 0) return error->code;
+    full.window_max_ns = MAX(WINDOW_NS, base.operation_ns * SLOWDOWN_MAX * WINDOW_OPERATIONS);
+    if (run_filling(&full, error) != 0) return error->code;
+    if (n == FULL_ENTRIES) return 0;
+    return error_set(error, 0, CONFORMANCE_SKIP "--steps allowed only %u entries", full.n_entries);
 }
 
 /* ---- cost and miss ratio --------------------------------------------------------------------- */
@@ -309,6 +515,7 @@ const struct conformance_check eviction_checks[] = {
     {"handles random operations, limit changes and policy swaps", try_operations, true},
     {"handles victims that are evicted late or restored", try_claims, true},
     {"keeps working when allocations fail", try_failing, false},
+    {"handles a million entries", try_million, false},
     {"performance", try_measures, false},
     {0},
 };

@@ -14,12 +14,16 @@ from kit.postgres import Postgres
 OTHER_PROCESS = "a replica in another process holds different values"
 
 
-def expect(name, verdicts, *words):
+def check(*words, **variables):
+    return subprocess.run([where.build() / "loomcache-check", *words], text=True, capture_output=True, timeout=600,
+                          check=False, env=os.environ | variables)
+
+
+def expect(name, verdicts, *words, options=()):
     """Checks the fixture once with each fault. The verdict is a part of a failed check's line, or None for a pass.
     Returns the outputs."""
     def run(fault):
-        done = subprocess.run([where.build() / "loomcache-check", "--steps", "8000", *words, fixture(name)], text=True,
-                              capture_output=True, timeout=200, check=False, env=os.environ | {"FAULT": fault})
+        done = check("--steps", "8000", *words, fixture(name), *options, FAULT=fault)
         failures = "\n".join(line for line in done.stdout.splitlines() if line.startswith("not ok"))
         verdict, output = verdicts[fault], f"{fault}: {done.stdout}{done.stderr[-2000:]}"
         assert done.returncode == (verdict is not None) and (verdict or "") in failures, output
@@ -53,6 +57,32 @@ def test_types_that_lose_data():
         "first_chunk": "encode() or decode() loses data", "narrow_length": "encode() or decode() loses data",
     }, "--steps", "30000")
     assert "SKIP" not in correct and "except for commands that are not deterministic: history.add" in nondeterministic
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_policies_that_break_when_they_grow():
+    correct, *_ = expect("faulty_eviction", {
+        "none": None, "narrow_count": "evict() returned no victim", "narrow_reference": "the policy does not hold",
+    }, "--steps", "200000")
+    expect("faulty_eviction", {"scan": "too slow as it grows"}, "--steps", "700000")
+    assert "handles a million entries # SKIP not checked: --steps allowed only 110000 entries" in correct
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_only_the_full_check_has_a_million_entries():
+    assert "million" not in expect("faulty_eviction", {"crash": None}, "--quick")[0]
+    expect("faulty_eviction", {"crash": "million entries: killed by SIGABRT while the cache was filled"},
+           "--steps", "2000000")
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1800)
+def test_the_bundled_policies_and_types_pass_the_full_check():
+    for path in (*where.build().glob("plugins/eviction_*.so"), *where.build().glob("plugins/command_*.so")):
+        done = check(path)
+        assert done.returncode == 0 and "SKIP" not in done.stdout, done.stdout
 
 
 def test_a_hash_that_is_seeded_by_an_address():
