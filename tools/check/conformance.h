@@ -19,6 +19,7 @@ struct subject {
     size_t n_settings;
     uint64_t n_steps;    /* Number of operations in a randomized check. */
     const char *samples; /* The file with valid requests of a protocol, or NULL. */
+    bool has_options;    /* True if the user has set any option of the plugin. */
 };
 
 struct conformance_check {
@@ -32,6 +33,7 @@ struct conformance_check {
 /* Each array ends with a zeroed element. */
 extern const struct conformance_check eviction_checks[], command_checks[], instance_checks[];
 extern const struct conformance_check storage_checks[], node_wide_checks[];
+extern const struct conformance_check discovery_checks[];
 extern const struct conformance_check source_checks[], source_write_checks[], protocol_checks[];
 
 /* conformance_replay_commands() is the second half of the check of commands in another process. */

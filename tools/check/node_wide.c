@@ -12,6 +12,7 @@
 #include "core/base/clock.h"
 #include "core/plugin/host.h"
 #include "plugins/internal/common/stub_host.h"
+#include "plugins/internal/cluster/discovery_api.h"
 #include "tools/check/conformance.h"
 
 #define WAITERS_MAX 256u
@@ -52,6 +53,9 @@ static struct loop_state {
     uint64_t began_ns;
     long n_waits_before;
     const char *blocked; /* The kind of callback that has blocked, or NULL. */
+    /* The first report of a discovery plugin has the code 0 if it was a set of peers. */
+    bool has_reported;
+    struct error first_report;
 } loop;
 
 static struct loop_post posts[POSTS_MAX];
@@ -159,7 +163,7 @@ static bool is_peer_text(const char *text)
 static void checked_peers(void *to, const struct loom_peer *peer, size_t n)
 {
     if (to != &loop) conformance_fault("the first argument of set_peers() is not sink->ctx");
-    on_control_thread("set_peers");
+    if (on_control_thread("set_peers")) loop.has_reported = true;
     for (size_t i = 0; i < n; i++, peer = LOOM_NEXT(peer)) {
         bool is_valid = peer != NULL && peer->struct_size >= offsetof(struct loom_peer, zone) &&
                         is_peer_text(peer->name) && is_peer_text(peer->host);
@@ -175,9 +179,11 @@ static void checked_peers(void *to, const struct loom_peer *peer, size_t n)
 
 static void checked_lookup_failure(void *to, int code, const char *message)
 {
-    (void)code, (void)message;
     if (to != &loop) conformance_fault("the first argument of failed() is not sink->ctx");
-    on_control_thread("failed");
+    if (!on_control_thread("failed") || loop.has_reported) return;
+    loop.has_reported = true;
+    error_set(&loop.first_report, LOOM_E_IO, "%.300s",
+              message != NULL && *message != '\0' ? message : error_name(code));
 }
 
 static void checked_scale(void *to, const struct loom_scale *scale)
@@ -260,15 +266,10 @@ static void end_callback(const char *where)
 
 #define CALLBACK(where, call) (begin_callback(where), (call), end_callback(where))
 
-/* fire_timers() advances the clock to the first timer, or to the last one if `all` is true. */
-static void fire_timers(bool all)
+static void fire_due_timers(void)
 {
     const uint64_t last_id = loop.last_id;
-    uint64_t next_ms = 0;
 
-    for (const struct loop_waiter *w = loop.waiters; w < loop.waiters + WAITERS_MAX; w++)
-        if (w->fire != NULL && (next_ms == 0 || (w->due_ms > next_ms) == all)) next_ms = w->due_ms;
-    if (next_ms > loop.now_ms) loop.now_ms = next_ms;
     for (struct loop_waiter *w = loop.waiters; w < loop.waiters + WAITERS_MAX; w++) {
         const struct loop_waiter timer = *w;
 
@@ -277,6 +278,17 @@ static void fire_timers(bool all)
         if (timer.repeat_ms == 0) *w = (struct loop_waiter){0};
         CALLBACK("in a timer", timer.fire(timer.arg));
     }
+}
+
+/* fire_timers() advances the clock to the first timer, or to the last one if `all` is true. */
+static void fire_timers(bool all)
+{
+    uint64_t next_ms = 0;
+
+    for (const struct loop_waiter *w = loop.waiters; w < loop.waiters + WAITERS_MAX; w++)
+        if (w->fire != NULL && (next_ms == 0 || (w->due_ms > next_ms) == all)) next_ms = w->due_ms;
+    if (next_ms > loop.now_ms) loop.now_ms = next_ms;
+    fire_due_timers();
 }
 
 static void poll_watches(void)
@@ -420,5 +432,56 @@ static int try_event_loop(const struct subject *s, struct error *error)
 const struct conformance_check node_wide_checks[] = {
     {"returns from init() and fini()", try_survival, true},
     {"runs its timers, watches and pages", try_event_loop, false},
+    {0},
+};
+
+/* ---- the first report of a discovery plugin -------------------------------------------------- */
+
+/* await_first_report() runs the loop in real time, because a registry's answer takes real time. */
+static void await_first_report(void)
+{
+    const uint64_t began_ms = loop.now_ms, began_ns = clock_monotonic_ns();
+
+    while (!loop.has_reported && loop.now_ms - began_ms < DISCOVERY_SWAP_WAIT_MS) {
+        conformance_progress();
+        poll_watches();
+        loop.now_ms = began_ms + (clock_monotonic_ns() - began_ns) / 1000000;
+        drain_posts(true);
+        fire_due_timers();
+    }
+}
+
+/* This check is not quick, because a node that swaps the plugin waits for the same report itself.
+ * The default options seldom name a registry that exists, so their failure proves nothing. */
+static int try_first_report(const struct subject *s, struct error *error)
+{
+    struct plugin_instance *instance;
+
+    if (open_node_wide(s, &instance, error) != 0) return error->code;
+    int64_t before = instance->used_bytes;
+    int rc = start_node_wide(instance);
+
+    if (rc != 0) return plugin_instance_failed(instance, rc, error);
+    await_first_report();
+    const bool has_reported = loop.has_reported; /* A report from fini() is too late. */
+
+    if (conformance_stop(instance, before, error) != 0) return error->code;
+    if (!has_reported)
+        return error_set(error, LOOM_E_STATE,
+                         "the plugin called neither set_peers() nor failed() within %u s of "
+                         "init(), so a node would refuse to swap to it",
+                         DISCOVERY_SWAP_WAIT_MS / 1000);
+    if (loop.first_report.code == 0) return 0;
+    if (s->has_options)
+        return error_set(error, LOOM_E_IO, "the first lookup failed with the given options: %s",
+                         loop.first_report.text);
+    return error_set(error, 0,
+                     CONFORMANCE_SKIP "the first lookup failed with the default options: %s. "
+                                      "Give options with which it succeeds",
+                     loop.first_report.text);
+}
+
+const struct conformance_check discovery_checks[] = {
+    {"reports its peers", try_first_report, false},
     {0},
 };

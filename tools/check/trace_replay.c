@@ -1,17 +1,23 @@
-/* This file replays a trace on eviction policies (see trace_replay.h). Each policy gets a pass of
- * its own over the file, with one miniature for each point of the curve. */
+/* This file replays a trace on eviction policies (see trace_replay.h). text_replay.c replays
+ * key,size lines. A recording of loomctl trace has only a sample of hashes, so the advisor's
+ * simulation replays it here: in one pass for each policy, with one miniature for each limit. */
 #include "tools/check/trace_replay.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
+#include <unistd.h>
 
 #include "plugins/internal/advisor/estimates.h"
 #include "plugins/internal/advisor/feed.h"
 #include "plugins/internal/advisor/simulation.h"
 #include "plugins/internal/advisor/trace_block.h"
+#include "tools/check/text_replay.h"
 
 #define HALVINGS_MAX 40u
+
+static_assert(LIMITS_MAX <= MINIATURES_MAX && CURVE_POINTS <= LIMITS_MAX);
 
 struct trace_file {
     const char *path;
@@ -19,12 +25,6 @@ struct trace_file {
     uint64_t offset;
     struct text block;
     struct trace_head head; /* The head of the current block. */
-};
-
-struct trace_result {
-    const char *name;
-    bool is_own;
-    double ratios[CURVE_POINTS];
 };
 
 struct trace_pass {
@@ -62,8 +62,8 @@ static int read_trace_block(struct trace_file *file, struct error *error)
     return rc;
 }
 
-static int replay_blocks(struct trace_file *file, struct simulation *s, struct trace_pass *pass,
-                         struct error *error)
+static int replay_blocks(struct trace_file *file, struct simulation *s, enum limit_unit unit,
+                         struct trace_pass *pass, struct error *error)
 {
     const struct trace_head *head = &file->head;
     double kept = 1.0 / (double)(1ull << pass->n_halvings);
@@ -74,11 +74,15 @@ static int replay_blocks(struct trace_file *file, struct simulation *s, struct t
         return error_set(error, LOOM_E_IO, "cannot read %s: expected a regular file", file->path);
     file->offset = file->block.used = 0;
     while (!pass->is_crowded && (rc = read_trace_block(file, error)) > 0) {
-        /* The limits are 0 for a moment while a cluster has no leader. */
-        if (head->max_bytes != 0 || head->max_items != 0) {
+        /* The miniatures multiply these limits. Those of the trace are 0 for a moment while a
+         * cluster has no leader. */
+        const uint64_t max_bytes = unit == LIMIT_MULTIPLES ? head->max_bytes : unit == LIMIT_BYTES;
+        const uint64_t max_items = unit == LIMIT_MULTIPLES ? head->max_items : unit == LIMIT_KEYS;
+
+        if (max_bytes != 0 || max_items != 0) {
             has_limit = true;
-            simulation_resize(s, feed_threshold(kept), kept / head->one_in, (double)head->max_bytes,
-                              (double)head->max_items);
+            simulation_resize(s, feed_threshold(kept), kept / head->one_in, (double)max_bytes,
+                              (double)max_items);
         }
         for (uint32_t i = 0; i < head->n_events; i++) {
             const struct advisor_event event = trace_block_event(text_bytes(&file->block), i);
@@ -93,8 +97,7 @@ static int replay_blocks(struct trace_file *file, struct simulation *s, struct t
     if (rc < 0 || pass->is_crowded) return rc < 0 ? rc : 0;
     if (!has_limit && file->offset > 0)
         return error_set(error, LOOM_E_INVALID,
-                         "cannot replay %s: the traced node has no memory limit. Set "
-                         "storage.max_memory and record again",
+                         "cannot replay %s: the traced node has no memory limit. Give --limits",
                          file->path);
     if ((pass->n_reads = s->counts.n_reads) > 0) return 0;
     return error_set(error, LOOM_E_INVALID,
@@ -102,17 +105,18 @@ static int replay_blocks(struct trace_file *file, struct simulation *s, struct t
 }
 
 static int replay_policy(struct trace_file *file, const struct store_policy *policy,
-                         struct trace_pass *pass, struct trace_result *ret, struct error *error)
+                         const struct limits *limits, struct trace_pass *pass, struct curve *ret,
+                         struct error *error)
 {
     struct simulation *s = simulation_new(true);
     int rc = 0;
 
     if (s == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
     *pass = (struct trace_pass){.n_halvings = pass->n_halvings};
-    for (uint32_t i = 0; rc == 0 && i < CURVE_POINTS; i++)
-        rc = simulation_set_policy(s, i, curve_scales[i], policy, error);
-    if (rc == 0) rc = replay_blocks(file, s, pass, error);
-    for (uint32_t i = 0; rc == 0 && !pass->is_crowded && i < CURVE_POINTS; i++) {
+    for (uint32_t i = 0; rc == 0 && i < limits->n; i++)
+        rc = simulation_set_policy(s, i, limits->of[i], policy, error);
+    if (rc == 0) rc = replay_blocks(file, s, limits->unit, pass, error);
+    for (uint32_t i = 0; rc == 0 && !pass->is_crowded && i < limits->n; i++) {
         ret->ratios[i] = (double)s->counts.n_misses[i] / (double)pass->n_reads;
         if (s->miniatures[i].instance == NULL)
             rc = error_set(error, LOOM_E_CONFIG,
@@ -120,13 +124,11 @@ static int replay_policy(struct trace_file *file, const struct store_policy *pol
                            "without --trace for the details",
                            policy->plugin->name);
     }
-    ret->name = policy->plugin->name;
     simulation_free(s);
     return rc;
 }
 
-static void print_trace_results(struct trace_result *results, uint32_t n,
-                                const struct trace_pass *pass)
+static void print_recording(const struct trace_pass *pass)
 {
     uint64_t n_all = pass->n_hits + pass->n_misses;
 
@@ -135,42 +137,73 @@ static void print_trace_results(struct trace_result *results, uint32_t n,
            pass->n_reads, n_all, n_all > 0 ? (double)pass->n_misses / (double)n_all : 0);
     if (pass->n_dropped > 0)
         printf("The trace lacks %" PRIu64 " events that the nodes dropped.\n", pass->n_dropped);
-    printf("\nMiss ratios at multiples of the limit:\n%-20s %7s %7s %7s %7s %7s\n", "POLICY", "1/4",
-           "1/2", "1", "2", "4");
-    while (n > 0) {
-        struct trace_result *best = results;
-
-        for (struct trace_result *r = results; r < results + n; r++)
-            if (r->ratios[CURVE_CURRENT] < best->ratios[CURVE_CURRENT]) best = r;
-        printf("%-20s", best->name);
-        for (uint32_t i = 0; i < CURVE_POINTS; i++) printf(" %7.4f", best->ratios[i]);
-        puts(best->is_own ? "  <- tested" : "");
-        *best = results[--n];
-    }
 }
 
-int trace_replay(const char *path, struct candidates *list, struct error *error)
+static int replay_recording(struct trace_file *file, const struct candidates *list,
+                            struct curves *curves, struct error *error)
 {
-    struct trace_file file = {.path = path, .stream = fopen(path, "rbe")};
-    struct trace_result results[CANDIDATES_MAX];
+    struct limits *limits = &curves->limits;
     struct trace_pass pass = {0};
-    uint32_t n_own = list->n;
     int rc = 0;
 
-    if (file.stream == NULL)
-        return error_set(error, LOOM_E_IO, "cannot open %s: %s", path, strerror(errno));
-    for (uint32_t i = 0; rc == 0 && i < CANDIDATES_BUNDLED; i++)
-        rc = candidates_add(list, candidates_bundled[i], NULL, 0, error);
+    if (limits->n == 0) {
+        *limits = (struct limits){.unit = LIMIT_MULTIPLES, .n = CURVE_POINTS};
+        memcpy(limits->of, curve_scales, sizeof curve_scales);
+    } else if (limits->unit == LIMIT_PERCENT) {
+        return error_set(error, LOOM_E_CONFIG,
+                         "cannot replay %s with limits in percent, because it is from loomctl "
+                         "trace. Give sizes or numbers of keys",
+                         file->path);
+    }
     /* All policies must see the same keys, so a crowded pass starts everything again. */
     for (uint32_t i = 0; rc == 0 && i < list->n; i = pass.is_crowded ? 0 : i + 1) {
-        results[i].is_own = i < n_own;
-        rc = replay_policy(&file, &list->of[i], &pass, &results[i], error);
+        rc = replay_policy(file, &list->of[i], limits, &pass, &curves->of[i], error);
         if (pass.is_crowded && ++pass.n_halvings > HALVINGS_MAX)
             rc = error_set(error, LOOM_E_INVALID, "invalid trace %s: its hashes are not random",
-                           path);
+                           file->path);
     }
-    if (rc == 0) print_trace_results(results, list->n, &pass);
-    text_free(&file.block);
-    fclose(file.stream);
+    if (rc == 0) print_recording(&pass);
+    text_free(&file->block);
     return rc;
+}
+
+/* is_recording() consumes nothing. It returns false for a pipe, which cannot be read twice. */
+static bool is_recording(FILE *stream)
+{
+    char magic[sizeof TRACE_MAGIC] = "";
+
+    return pread(fileno(stream), magic, sizeof magic - 1, 0) > 0 && strcmp(magic, TRACE_MAGIC) == 0;
+}
+
+int trace_replay(const struct trace_request *request, struct candidates *list, struct error *error)
+{
+    const bool is_stdin = strcmp(request->path, "-") == 0;
+    struct trace_file file = {.path = is_stdin ? "(standard input)" : request->path};
+    struct curves curves = {.limits = request->limits};
+    const uint32_t n_own = list->n;
+    int rc = request->svg_path != NULL ? curves_check_path(request->svg_path, error) : 0;
+
+    for (uint32_t i = 0; rc == 0 && i < CANDIDATES_BUNDLED; i++)
+        rc = candidates_add(list, candidates_bundled[i], NULL, 0, error);
+    for (; rc == 0 && curves.n < list->n; curves.n++) {
+        const struct store_policy *policy = &list->of[curves.n];
+
+        curves.of[curves.n] =
+            (struct curve){.name = policy->plugin->name, .is_own = curves.n < n_own};
+        rc = plugin_check(policy->plugin, policy->settings, policy->n_settings, error);
+    }
+    if (rc != 0) return rc;
+    if ((file.stream = is_stdin ? stdin : fopen(file.path, "rbe")) == NULL)
+        return error_set(error, LOOM_E_IO, "cannot open %s: %s", file.path, strerror(errno));
+    rc = is_recording(file.stream)
+             ? replay_recording(&file, list, &curves, error)
+             : text_replay(file.stream, file.path, list, request->stall_s, &curves, error);
+    fclose(file.stream);
+    if (rc != 0) return rc;
+    curves_sort(&curves);
+    curves_print(&curves);
+    if (fflush(stdout) != 0)
+        return error_set(error, LOOM_E_IO, "cannot write the results: %s", strerror(errno));
+    if (request->svg_path == NULL) return 0;
+    return curves_draw(&curves, basename(file.path), request->svg_path, error);
 }

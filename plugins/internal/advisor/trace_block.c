@@ -4,7 +4,6 @@
 #include "core/base/crc32c.h"
 #include "plugins/common/pack.h"
 
-#define TRACE_MAGIC "LOOMTRAC"
 #define MAGIC_BYTES 8u
 #define EVENT_BYTES 30u
 #define CRC_BYTES 4u

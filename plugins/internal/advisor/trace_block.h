@@ -14,6 +14,7 @@
 #include "core/base/text.h"
 #include "plugins/internal/advisor/event.h"
 
+#define TRACE_MAGIC "LOOMTRAC"
 #define TRACE_VERSION 2u
 #define TRACE_HEAD_BYTES 60u
 #define TRACE_EVENTS_MAX (1u << 20) /* The maximum number of events in a block. */

@@ -258,8 +258,8 @@ def record(node, path, reader, writer=None):
     assert process.returncode == 0 and "loomcache-check --trace" in output, output
 
 
-def replayed(*words):
-    done = check("--trace", *words)
+def replayed(*words, flags=()):
+    done = check(*flags, "--trace", *words)
     assert done.returncode == 0, done.stderr
     rows = [line.split() for line in done.stdout.split("POLICY")[1].splitlines()[1:]]
     return {row[0]: [float(word) for word in row[1:6]] for row in rows}
@@ -276,6 +276,10 @@ def test_a_trace_is_recorded_and_replayed(scene):
     assert data.startswith(b"LOOMTRAC\2\0\0\0") and b"secret" not in data
     table = replayed(path, FIXTURES / "wrong.so", "how=refuse")
     assert table["lru"][2] > .8 and table["lirs"][2] < .5 and table["lru"][3] < .3 and "wrong" in table, table
+    limits = ",".join(f"{SMALL['storage__max_items'] * k // 4}keys" for k in (1, 2, 4, 8, 16))
+    at_limits = replayed(path, flags=["--limits", limits, "--svg", scene.directory / "curves.svg"])
+    assert at_limits["lru"] == table["lru"] and "lirs" in (scene.directory / "curves.svg").read_text()
+    assert "limits in percent" in check("--trace", path, "--limits", "5%").stderr
     assert "invalid eviction victim" in check("--trace", path, FIXTURES / "wrong.so", "how=nonsense").stderr
     assert loomctl(node, "trace", path, "--duration", "1s").returncode == 1 and path.read_bytes() == data
     for damaged, words in [(data[:-1], "expected"), (data[:8] + b"\1" + data[9:], "version 1"),

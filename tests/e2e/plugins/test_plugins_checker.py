@@ -85,6 +85,25 @@ def test_the_bundled_policies_and_types_pass_the_full_check():
         assert done.returncode == 0 and "SKIP" not in done.stdout, done.stdout
 
 
+def test_unknown_options():
+    def verdict(*words, **variables):
+        done = check("--quick", *words, **variables)
+        assert "hush" not in done.stdout + done.stderr and done.returncode == ("not ok" in done.stdout)
+        return next((line for line in done.stdout.splitlines() if line.startswith("not ok")), "ok")
+
+    both, lru = fixture("faulty_node_wide"), where.build() / "plugins/eviction_lru.so"
+    assert verdict(both, "registry=hush", "collector=hush") == "ok"
+    assert "unknown option colector; did you mean collector?" in verdict(both, "registry=hush", "colector=hush")
+    assert "unknown option x; the options are registry, collector" in verdict(both, "x=hush")
+    assert "the options are registry" in verdict("--only", "discovery.faulty", both, "collector=hush")
+    assert "the plugin has no options" in verdict(fixture("faulty_eviction"), "--steps=5")
+    assert "did you mean registry?" in verdict(both, LOOMCACHE_DISCOVERY_FAULTY_REGISTY="hush")
+    assert verdict(both, LOOMCACHE_DISCOVERY_FAULTY_REGISTRY="hush") == "ok"
+    assert verdict(lru, LOOMCACHE_EVICTION_LRU_SAMPLED_SAMPLES="5") == "ok"
+    for words in ("--steps", "2k"), ("--steps", "0"), ("--timeout", "-1"), ("--svg", "a.svg"):
+        assert check(*words, both).returncode == 2, words
+
+
 def test_a_hash_that_is_seeded_by_an_address():
     if where.sanitized():
         pytest.skip("a sanitizer has its heap at a fixed address")
@@ -104,6 +123,18 @@ def test_discovery():
     }, "--only", "discovery.faulty")
 
 
+@pytest.mark.slow
+def test_the_first_report_of_a_discovery_plugin():
+    only = "--only", "discovery.faulty"
+    _, late, unreachable = expect("faulty_node_wide", {"silent": "neither set_peers() nor failed() within 5 s",
+                                                       "late": None, "unreachable": None}, *only)
+    assert "SKIP" not in late
+    assert "its peers # SKIP not checked: the first lookup failed with the default options: no route" in unreachable
+    expect("faulty_node_wide", {"unreachable": "failed with the given options: no route"}, *only,
+           options=["registry=a"])
+    expect("faulty_node_wide", {"silent": None}, "--quick", *only)  # A node that swaps waits for the report itself.
+
+
 def test_exporters():
     expect("faulty_node_wide", {"none": None, "timer": "SIGABRT in a timer", "page": "SIGABRT in a page",
                                 "old_sample": "SIGSEGV in a page", "status": "expected an HTTP status code"},
@@ -115,6 +146,7 @@ def test_a_hang_gets_a_verdict():
     expect("faulty_node_wide", {"constructor_hangs": "loads: timed out", "hangs_without_signals": "timed out"},
            "--timeout", "1", "--only", "discovery.faulty")
     expect("faulty_commands", {"command_hangs": "timed out"}, "--timeout", "1")
+    expect("faulty_eviction", {"hang": "timed out while the cache was filled"}, "--timeout", "1", "--steps", "120000")
     expect("faulty_source", {"load_hangs": "timed out"}, "--timeout", "1")
     expect("faulty_protocol", {"hangs": "timed out in parse()"}, "--timeout", "1")
 
