@@ -35,6 +35,12 @@ install(FILES LICENSE DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache RENAME 
 install(DIRECTORY examples DESTINATION ${CMAKE_INSTALL_DATADIR}/loomcache PATTERN check EXCLUDE)
 install(FILES plugins/common/http_client.c plugins/common/http_client.h
         DESTINATION ${CMAKE_INSTALL_DATADIR}/loomcache/examples/discovery_etcd)
+# Plugin authors may copy these sources, so they must include only public and system headers.
+foreach(helper common/http_client common/pairs eviction/common/ghost eviction/common/heap)
+    install(FILES plugins/${helper}.c plugins/${helper}.h
+            DESTINATION ${CMAKE_INSTALL_DATADIR}/loomcache/helpers)
+endforeach()
+install(FILES include/rust/loomcache.rs DESTINATION ${CMAKE_INSTALL_DATADIR}/loomcache/helpers)
 install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache PATTERN man EXCLUDE)
 install(FILES CHANGELOG.md DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache)
 file(CREATE_LINK ${PROJECT_SOURCE_DIR}/examples ${PROJECT_BINARY_DIR}/examples SYMBOLIC)

@@ -1,4 +1,7 @@
 /* This file implements the parser for lists of keys and values (pairs.h). */
+#ifndef _DEFAULT_SOURCE
+#define _DEFAULT_SOURCE 1 /* An author's copy needs strtok_r() with -std=c23 too. */
+#endif
 #include "pairs.h"
 
 #include <ctype.h>
