@@ -2,11 +2,12 @@
 #   docker build -t loomcache:1.0 . && docker run -p 7654:7654 loomcache:1.0
 # For an image that replaces redis or valkey/valkey, add --target redis.
 # For an image that replaces memcached, add --target memcached.
+# For an image that builds plugins, add --target sdk. See docs/plugins/deploying.md.
 # For Debian 12, add --build-arg DEBIAN=debian:bookworm-slim.
 # For profile-guided optimization, add --build-arg PGO=on. The build then takes twice as long.
 ARG DEBIAN=debian:trixie-slim
 
-FROM ${DEBIAN} AS build
+FROM ${DEBIAN} AS toolchain
 WORKDIR /src
 # The dependencies have their own layer, which is rebuilt only when these two scripts change.
 # They include libjs-chart.js, which the build embeds in the web console. Debian has no
@@ -14,6 +15,8 @@ WORKDIR /src
 ENV PATH=/src/build/tools/toolchain/bin:$PATH
 COPY scripts/setup scripts/apt.sh scripts/
 RUN scripts/setup package
+
+FROM toolchain AS build
 COPY . .
 # Naming the chart library makes the build fail if the file is missing.
 # The image contains stripped programs, so debug information would only slow down the build.
@@ -28,6 +31,14 @@ RUN set -- -D CMAKE_C_FLAGS_RELEASE="-O3 -fno-plt" \
 RUN cd build/release && \
     ../../scripts/check-hardening loomcache loomctl loomcache-check loomcache-launcher plugins/*.so
 RUN deploy/docker/stage build/release /stage
+
+# This target has the Debian of the other targets, so a plugin that it builds runs in them.
+FROM toolchain AS sdk
+LABEL org.opencontainers.image.title="LoomCache" \
+      org.opencontainers.image.description="The headers and tools that build a LoomCache plugin" \
+      org.opencontainers.image.licenses="Apache-2.0"
+COPY --from=build /stage/files/ /stage/sdk/ /
+WORKDIR /plugin
 
 # The console has its own copy of the files of Chart.js.
 FROM ${DEBIAN} AS libraries

@@ -23,7 +23,8 @@ def _build(tag, context, dockerfile, options=("--network", "none")):
 def _default_target(base):
     """Returns the stages of the default target, which take the programs from the context."""
     stages = re.split(r"^(?=FROM )", (where.SOURCE / "Dockerfile").read_text(), flags=re.M)
-    text = "".join(stage for stage in stages[1:] if not re.match(r".* AS (build|redis|memcached)\n", stage))
+    text = "".join(stage for stage in stages[1:]
+                   if not re.match(r".* AS (toolchain|build|sdk|redis|memcached)\n", stage))
     return text.replace("${DEBIAN}", base).replace("--from=build /stage/", "stage/")
 
 

@@ -160,7 +160,9 @@ const struct ctl_command ctl_commands[] = {
                   "loomctl plugin swap discovery dns name=cache.internal"}},
     {COMMAND("plugin new", "KIND NAME", 2, 2, plugin_run_new,
              "create a directory with the source of a new plugin"),
-     .details = "KIND is eviction, command, discovery, exporter, storage, source or protocol.",
+     .details =
+         "KIND is eviction, command, discovery, exporter, storage, source or protocol. The "
+         "directory also has a CMake project, and a Dockerfile for an image with the plugin.",
      .choices = "eviction command discovery exporter storage source protocol", .offline = true,
      .has_no_json = true, .examples = {"loomctl plugin new eviction mine"}},
     {COMMAND("shutdown", "", 0, 0, shutdown_run, "stop the node"),

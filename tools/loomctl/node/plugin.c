@@ -12,6 +12,8 @@
 
 #define NAME_BYTES_MAX 20u /* The name is also the prefix of the plugin's commands. */
 #define EXAMPLE_BYTES_MAX 16384u
+#define CHECK_BYTES_MAX 256u
+#define CHECK_MARK "@CHECK@"
 #define POLL_INTERVAL_US 100000u
 #define SWAP_POLLS_MAX 6000u /* The swap may take ten minutes. */
 
@@ -20,29 +22,29 @@
 /* In the printed commands, '@' stands for the plugin's name. */
 static const struct example {
     const char *kind, *file, *name;
-    const char *settings;    /* The arguments with which a node uses the plugin. */
-    const char *preparation; /* A command that creates the plugin's input, or NULL. */
+    const char *settings;      /* The arguments with which a node uses the plugin. */
+    const char *preparation;   /* A command that creates the plugin's input, or NULL. */
+    const char *check_options; /* The operands of loomcache-check, each after a space. */
 } examples[] = {
-    {"eviction", "eviction_random/random.c", "random_c", "--set eviction.policy=@", NULL},
-    {"command", "command_tally/tally.c", "tally", "--set plugins.commands=@", NULL},
+    {"eviction", "eviction_random/random.c", "random_c", "--set eviction.policy=@", NULL, ""},
+    {"command", "command_tally/tally.c", "tally", "--set plugins.commands=@", NULL, ""},
     {"discovery", "discovery_file/listfile.c", "listfile",
      "--set discovery.plugin=@ --set discovery.@.path=$PWD/peers --set node.id=node-1 "
      "--set cluster.mode=cache --set cluster.expect=1",
-     "echo 'node-1 localhost 7654' >peers"},
-    {"exporter", "exporter_json/jsonpage.c", "jsonpage", "--set exporter.plugins=@", NULL},
+     "echo 'node-1 localhost 7654' >peers", " path=$PWD/peers"},
+    {"exporter", "exporter_json/jsonpage.c", "jsonpage", "--set exporter.plugins=@", NULL, ""},
     {"storage", "storage_perfile/perfile.c", "perfile",
-     "--set storage.backend=@ --set storage.@.dir=values", NULL},
+     "--set storage.backend=@ --set storage.@.dir=values", NULL, ""},
     {"source", "source_rowfiles/rowfiles.c", "rowfiles",
      "--set source.users.plugin=@ --set source.users.prefix=user:",
-     "mkdir rows && printf '0 Ada' >rows/1"},
+     "mkdir rows && printf '0 Ada' >rows/1", ""},
     {"protocol", "protocol_lines/linekv.c", "linekv",
-     "--set protocol.@.port=7000 --set protocol.@.database=0", NULL},
+     "--set protocol.@.port=7000 --set protocol.@.database=0", NULL, ""},
 };
 
-/* read_example() reads an example's source, from beside the program in a build directory, or else
- * from the installation. */
-static int read_example(const struct example *example, char ret[EXAMPLE_BYTES_MAX],
-                        struct error *error)
+/* read_example() reads a file of the examples, from beside the program in a build directory, or
+ * else from the installation. */
+static int read_example(const char *name, char ret[EXAMPLE_BYTES_MAX], struct error *error)
 {
     char program[PATH_MAX - 128] = "", path[PATH_MAX];
     FILE *file = NULL;
@@ -50,7 +52,7 @@ static int read_example(const struct example *example, char ret[EXAMPLE_BYTES_MA
     if (readlink("/proc/self/exe", program, sizeof program - 1) > 0) *strrchr(program, '/') = '\0';
     for (int installed = 0; file == NULL && installed < 2; installed++) {
         snprintf(path, sizeof path, "%s/%sexamples/%s", program,
-                 installed ? "../share/loomcache/" : "", example->file);
+                 installed ? "../share/loomcache/" : "", name);
         file = fopen(path, "re");
     }
     if (file == NULL)
@@ -79,35 +81,71 @@ static int write_renamed(const char *directory, const char *name, const char *te
     return error_set(error, LOOM_E_IO, "cannot write %.300s: %s", path, strerror(errno));
 }
 
-static int write_skeleton(const struct example *example, const char *name, struct error *error)
+/* format_check() returns the commands that test a build, with `separator` between them. */
+static const char *format_check(const struct example *example, const char *directory,
+                                const char *separator, char ret[CHECK_BYTES_MAX])
 {
-    char source[EXAMPLE_BYTES_MAX], directory[64], file[64], cmake_text[512];
+    bool is_prepared = example->preparation != NULL;
 
-    snprintf(directory, sizeof directory, "%s_%s", example->kind, name);
-    snprintf(file, sizeof file, "%s.c", name);
+    snprintf(ret, CHECK_BYTES_MAX, "%s%sloomcache-check build/%s.so%s",
+             is_prepared ? example->preparation : "", is_prepared ? separator : "", directory,
+             example->check_options);
+    return ret;
+}
+
+/* write_files() reads the templates first, so that a missing one leaves no directory behind. */
+static int write_files(const struct example *example, const char *directory, const char *file,
+                       const char *name, struct error *error)
+{
+    char source[EXAMPLE_BYTES_MAX], docker[EXAMPLE_BYTES_MAX], cmake_text[512];
+    char checked[EXAMPLE_BYTES_MAX + CHECK_BYTES_MAX], check[CHECK_BYTES_MAX];
+
     snprintf(cmake_text, sizeof cmake_text,
              "cmake_minimum_required(VERSION 4.4)\nproject(DIRECTORY LANGUAGES C)\n\n"
+             "set(CMAKE_C_STANDARD 23)\n"
              "if(NOT CMAKE_BUILD_TYPE)\n    set(CMAKE_BUILD_TYPE RelWithDebInfo)\nendif()\n"
              "find_package(LoomCache 1 REQUIRED)\nloomcache_add_plugin(DIRECTORY %s)\n",
              file);
-    if (read_example(example, source, error) != 0) return LOOM_E_IO;
+    if (read_example(example->file, source, error) != 0 ||
+        read_example("Dockerfile.in", docker, error) != 0)
+        return LOOM_E_IO;
+    const char *at = strstr(docker, CHECK_MARK);
+
+    if (at == NULL)
+        return error_set(error, LOOM_E_IO,
+                         "invalid plugin template: Dockerfile.in lacks %s. Install LoomCache again",
+                         CHECK_MARK);
+    snprintf(checked, sizeof checked, "%.*s%s%s", (int)(at - docker), docker,
+             format_check(example, directory, " && ", check), at + strlen(CHECK_MARK));
     if (mkdir(directory, 0777) != 0)
         return error_set(error, LOOM_E_IO, "cannot create the directory %s: %s", directory,
                          strerror(errno));
-    if (write_renamed(directory, file, source, example->name, name, error) != 0 ||
-        write_renamed(directory, "CMakeLists.txt", cmake_text, "DIRECTORY", directory, error) != 0)
-        return LOOM_E_IO;
+    int rc = write_renamed(directory, file, source, example->name, name, error);
+    const char *const others[][2] = {{"CMakeLists.txt", cmake_text},
+                                     {"Dockerfile", checked},
+                                     {".dockerignore", ".git\nbuild\npeers\nrows\nvalues\n"}};
+
+    for (size_t i = 0; rc == 0 && i < sizeof others / sizeof *others; i++)
+        rc = write_renamed(directory, others[i][0], others[i][1], "DIRECTORY", directory, error);
+    return rc;
+}
+
+static int write_skeleton(const struct example *example, const char *name, struct error *error)
+{
+    char directory[64], file[64], check[CHECK_BYTES_MAX];
+
+    snprintf(directory, sizeof directory, "%s_%s", example->kind, name);
+    snprintf(file, sizeof file, "%s.c", name);
+    if (write_files(example, directory, file, name, error) != 0) return LOOM_E_IO;
     printf("Created %s/%s, a complete plugin for you to edit. Build, check and run it with:\n\n"
            "    cd %s && cmake -B build && cmake --build build\n",
            directory, file, directory);
-    if (example->preparation != NULL) printf("    %s\n", example->preparation);
-    printf("    loomcache-check build/%s.so\n"
-           "    loomcache --set plugins.load=$PWD/build/%s.so ",
-           directory, directory);
+    printf("    %s\n    loomcache --set plugins.load=$PWD/build/%s.so ",
+           format_check(example, directory, "\n    ", check), directory);
     for (const char *c = example->settings; *c != '\0'; c++)
         if (*c == '@') fputs(name, stdout);
         else putchar(*c);
-    putchar('\n');
+    puts("\n\nIts Dockerfile builds an image of LoomCache with the plugin.");
     return 0;
 }
 
