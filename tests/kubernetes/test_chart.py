@@ -40,13 +40,28 @@ MODES = {
         "tls": {"enabled": True, "certManager": {"enabled": True}}, "memcached": {"enabled": True, "database": 1},
         "metrics": {**MONITORED, "otlp": {"endpoint": "http://collector:4318/v1/metrics"}},
         "backup": {"enabled": True, "s3": S3}, "restore": {"enabled": True, "s3": S3},
-        "plugins": [{"image": "plugins:1", "files": ["/getor.so"]}],
-        "configuration": {"storage": {"max_items": 10000000}, "plugins": {"load": ""}},
+        "plugins": [{"image": "plugins:1", "files": ["/tally.so"], "libraries": ["/lib/libz.so.1"]}],
+        "configuration": {"storage": {"max_items": 10000000}},
         "global": {"imagePullSecrets": ["pull"], "defaultStorageClass": "fast"},
         "commonLabels": {"team": "shop"}, "commonAnnotations": {"owner": "shop"}, "nodeSelector": {"disk": "ssd"},
         "tolerations": [{"operator": "Exists"}], "resources": {"limits": {"cpu": "2"}}},
 }
+# These values select an example of each kind, as docs/plugins/deploying.md describes.
+THIRD_PARTY = {
+    "plugins": [{"image": "plugins:1", "files": [
+        f"/{name}.so" for name in "random tally perfile listfile jsonpage rowfiles linekv".split()]}],
+    "cluster": {"discovery": "listfile"},
+    "configuration": {
+        "eviction": {"policy": "random_c", "random_c": {"draws": 5}}, "plugins": {"commands": "tally"},
+        "storage": {"backend": "perfile", "perfile": {"dir": "values"}}, "discovery": {"listfile": {"path": "/peers"}},
+        "exporter": {"plugins": "jsonpage", "jsonpage": {"port": 9191}},
+        "source": {"users": {"plugin": "rowfiles", "prefix": "user:"}},
+        "protocol": {"linekv": {"port": 7000, "database": 0, "user": "default"}}},
+}
 REFUSED = {
+    "cluster.discovery=Not a name": "discovery",
+    "plugins[0].image=a,plugins[0].files={/a/x.so,/b/x.so}": "two files with the name x.so",
+    "service.ports.redis=7000,configuration.protocol.mine.port=7000": "also in service.ports",
     "replicaCount=2": "less than cluster.replicas", "persistence.enabled=false": "needs persistence.enabled",
     "architecture=cache,backup.enabled=true": "other than cache", "restore.enabled=true": "exactly one of restore",
     "tls.enabled=true": "exactly one of tls", "architecture=sentinel": "architecture",
@@ -96,13 +111,17 @@ def ini_of(objects):
 
 
 def check_configuration(objects, directory):
-    """Runs --check-config with the pod's file and variables. Files in `directory` replace the mounted Secrets."""
+    """Runs --check-config with the pod's file and variables. Files in `directory` replace the mounted Secrets
+    and plugins. Returns the output."""
     (directory / "secret").write_text("a long secret for the check")
     (directory / "secret").chmod(0o600)
     output("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-days", "90", "-subj", "/CN=shop-loomcache-0",
            "-keyout", directory / "tls.key", "-out", directory / "tls.crt")
     shutil.copy(directory / "tls.crt", directory / "ca.crt")
-    (directory / "node.ini").write_text(ini_of(objects))
+    for name in re.findall(r"/opt/loomcache-plugins/(\w+)\.so", ini_of(objects)):
+        output("cc", "-shared", "-fPIC", "-I", SOURCE / "include", *SOURCE.glob(f"examples/*/{name}.c"),
+               "-o", directory / f"{name}.so")
+    (directory / "node.ini").write_text(ini_of(objects).replace("/opt/loomcache-plugins", str(directory)))
     variables, fetched = {}, {"LOOMCACHE_CLUSTER_EXPECT": "3"}
     for one in pod_of(objects)["spec"]["containers"][0]["env"]:
         value = one.get("value", fetched.get(one["name"], "$(LOOMCACHE_NODE_ID)"))
@@ -112,6 +131,7 @@ def check_configuration(objects, directory):
     done = attempt(where.program(), "--check-config", directory / "node.ini", env=variables)
     warnings = [line for line in done.stderr.splitlines() if "no password" not in line]
     assert done.returncode == 0 and not warnings, done.stderr
+    return done.stdout
 
 
 @pytest.mark.parametrize("values", MODES.values(), ids=list(MODES))
@@ -123,6 +143,36 @@ def test_mode(values, tmp_path):
     done = validate(objects)
     assert done.returncode == 0, done.stdout + done.stderr
     check_configuration(objects, tmp_path)
+
+
+def test_a_third_party_plugin_of_each_kind(tmp_path):
+    objects = render(THIRD_PARTY)
+    assert validate(objects).returncode == 0
+    summary = check_configuration(objects, tmp_path)
+    assert "eviction random_c, storage perfile, discovery listfile, 2 exporters" in summary, summary
+    assert "plugins = prometheus, jsonpage\n" in ini_of(objects)
+    node = pod_of(objects)["spec"]["containers"][0]
+    assert {"name": "port-7000", "containerPort": 7000} in node["ports"]
+    assert "LOOMCACHE_NODE_MACHINE" in [one["name"] for one in node["env"]]
+    assert objects["Service", "shop-loomcache"]["spec"]["ports"][1:] == [
+        {"name": "port-7000", "port": 7000, "targetPort": "port-7000"}]
+    rules = objects["NetworkPolicy", "shop-loomcache"]["spec"]["ingress"]
+    assert {"ports": [{"port": "cache"}, {"port": "port-7000"}]} in rules
+
+
+def test_libraries_are_copied_but_not_loaded_as_plugins(tmp_path):
+    """The test runs the command of the init container, with a directory in place of the volume."""
+    for name in "a.so", "libb.so.1.2":
+        (tmp_path / name).write_text(name)
+    (tmp_path / "libb.so.1").symlink_to("libb.so.1.2")
+    objects = render({"plugins": [{"image": "plugins:1", "files": ["a.so"], "libraries": ["libb.so.1"]}],
+                      "configuration": {"plugins": {"load": ["c.so", "d.so"]}}})
+    assert "load = /opt/loomcache-plugins/a.so, c.so, d.so\n" in ini_of(objects)
+    copier, node = pod_of(objects)["spec"]["initContainers"][0], pod_of(objects)["spec"]["containers"][0]
+    output(*(word.replace("$$", "$").replace("/loomcache-volume", str(tmp_path))
+             for word in copier["command"] + copier["args"]), cwd=tmp_path)
+    assert {"name": "LD_LIBRARY_PATH", "value": "/opt/loomcache-plugins/lib"} in node["env"]
+    assert [(tmp_path / "trusted" / name).read_text() for name in ("a.so", "lib/libb.so.1")] == ["a.so", "libb.so.1.2"]
 
 
 def test_generated_files_are_current():

@@ -36,13 +36,16 @@ image:
   pullSecrets: []
 
 # -- Any settings of the INI file, by section, such as `{eviction: {policy: sieve}}`. A change
-# is checked first, and then restarts the pods one by one.
+# is checked first, and then restarts the pods one by one. `exporter.plugins` and `plugins.load` add
+# to the chart's own lists. The port of each `protocol.NAME` is added to the client Service.
 # @schema {additionalProperties: {type: object}}
 configuration: {}
-# -- Third-party plugins, as a list of `{image, files}`. The image must have a shell. The nodes load
-# the files. Enable their commands or policies in `configuration`.
+# -- Third-party plugins that are not in `image`, as a list of `{image, files, libraries}`. The image
+# must have a shell. The nodes load the `files` as plugins. The `libraries` are the shared libraries
+# that these need, under the names that `ldd` shows. Select the plugins in `configuration`.
 # @schema {items: {type: object, required: [image, files], additionalProperties: false,
-# properties: {image: {type: string}, files: {type: array, minItems: 1, items: {type: string}}}}}
+# properties: {image: {type: string}, files: {type: array, minItems: 1, items: {type: string}},
+# libraries: {type: array, items: {type: string}}}}}
 plugins: []
 
 auth:
@@ -87,9 +90,10 @@ cluster:
   # a smaller `replicaCount`, except 0.
   # @schema {minimum: 1, maximum: 7}
   replicas: 3
-  # -- The discovery plugin. `dns` needs no Role, but it does not know zones, and a scale-down
-  # must remove one pod at a time, each followed by `loomctl cluster remove`.
-  # @schema {enum: [kubernetes, dns]}
+  # -- The discovery plugin: `kubernetes`, `dns`, or any other, whose options then belong into
+  # `configuration`. `dns` needs no Role, but it does not know zones. Except with `kubernetes`, a
+  # scale-down must remove one pod at a time, each followed by `loomctl cluster remove`.
+  # @schema {pattern: "^[a-z0-9_]{1,47}$"}
   discovery: kubernetes
   secret:
     # -- Whether nodes must prove that they have a shared secret.

@@ -37,14 +37,14 @@ fi
     refuse "the running pods do not accept the new cluster secret, so the cluster would split." \
         "First add it as cluster.secret.secondValue or cluster.secret.existingSecretSecondKey."
 
-# With DNS discovery, a pod cannot tell a scale-down from a restart, and would not move its data.
-if [[ $ARCHITECTURE = replication && $(running discovery) = dns && $PODS -lt $(running pods) ]]
-then
+# Only kubernetes discovery is known to tell a scale-down from a restart, so that data is moved.
+discovery=$(running discovery)
+if [[ $ARCHITECTURE = replication && $discovery != kubernetes && $PODS -lt $(running pods) ]]; then
     members=$(loomctl -h "$SERVICE_HOST" -p "$SERVICE_PORT" cluster members) ||
         refuse "cannot list the members, so a scale-down could remove a majority."
     stopped=$(awk -v name="$SERVICE_HOST-" -v pods="$PODS" \
         'index($1, name) == 1 && substr($1, length(name) + 1) + 0 >= pods {print $1}' <<<"$members")
     [ $((2 * $(wc -w <<<"$stopped"))) -lt "$(running copies)" ] ||
-        refuse "stopping the members" $stopped "could remove a majority. With DNS discovery," \
-            "scale down by one pod at a time, and then run: loomctl cluster remove POD"
+        refuse "stopping the members" $stopped "could remove a majority. With $discovery" \
+            "discovery, scale down by one pod at a time, and then run: loomctl cluster remove POD"
 fi

@@ -31,17 +31,16 @@
   {{- $exporters = append $exporters "otlp" }}
   {{- $_ := set $ini "exporter.otlp" (dict "endpoint" .) }}
 {{- end }}
-{{- $_ := set $ini "exporter" (dict "plugins" $exporters) }}
 {{- $files := list }}
 {{- range $plugin := $v.plugins }}
   {{- range $plugin.files }}{{ $files = append $files (print "/opt/loomcache-plugins/" (base .)) }}{{ end }}
 {{- end }}
-{{- with $files }}
-  {{- $_ := set $ini "plugins" (dict "load" .) }}
-{{- end }}
+{{- $_ := set $ini "exporter" dict }}
 {{- range $section, $settings := $v.configuration }}
   {{- include "loomcache.mergeSection" (list $ini $section $settings) }}
 {{- end }}
+{{- include "loomcache.extendList" (list $ini "exporter" "plugins" $exporters) }}
+{{- with $files }}{{ include "loomcache.extendList" (list $ini "plugins" "load" .) }}{{ end }}
 {{- range $section, $settings := $ini }}
 
 [{{ $section }}]
@@ -65,6 +64,16 @@ dot in its name, so that --set configuration.eviction.lfu.KEY=VALUE works. */}}
 {{- end }}
 {{- end }}
 
+{{/* Takes a list of the INI file, a section name, a key, and the chart's own items for that key. The
+user's items are added, because replacing the list would silently undo other values. */}}
+{{- define "loomcache.extendList" -}}
+{{- $ini := index . 0 }}
+{{- $settings := get $ini (index . 1) | default dict }}
+{{- $items := index . 3 }}
+{{- range get $settings (index . 2) | join "," | splitList "," }}{{ $items = append $items (trim .) }}{{ end }}
+{{- $_ := set $ini (index . 1) (set $settings (index . 2) ($items | compact | uniq)) }}
+{{- end }}
+
 {{/* Helm reads numbers as floats, and would print 1000000 as 1e+06. Quotes keep a text from becoming a comment. */}}
 {{- define "loomcache.iniValue" -}}
 {{ if kindIs "slice" . }}{{ join ", " . }}{{ else if kindIs "float64" . }}{{ toJson . }}{{ else if regexMatch "(^| )[;#]" (toString .) }}{{ if contains "\"" . }}'{{ . }}'{{ else }}"{{ . }}"{{ end }}{{ else }}{{ . }}{{ end }}
@@ -85,6 +94,24 @@ dot in its name, so that --set configuration.eviction.lfu.KEY=VALUE works. */}}
   {{- include "loomcache.mergeSection" (list $given $section $settings) }}
 {{- end }}
 {{- toJson $given }}
+{{- end }}
+
+{{/* Renders the settings of each section [protocol.NAME] as a map from the name of its port. */}}
+{{- define "loomcache.protocols" -}}
+{{- $protocols := dict }}
+{{- $memcached := .Values.memcached }}
+{{- if $memcached.enabled }}
+  {{- $_ := set $protocols "memcached" (dict "port" 11211 "user" $memcached.user) }}
+{{- end }}
+{{- range $section, $settings := include "loomcache.givenSettings" . | fromJson }}
+  {{- if and $memcached.enabled (eq $section "protocol.memcached") }}
+    {{- $_ := mergeOverwrite $protocols.memcached $settings }}
+  {{- else if and (hasPrefix "protocol." $section) $settings.port }}
+    {{- /* Not every NAME is a valid name for a port. */}}
+    {{- $_ := set $protocols (printf "port-%d" (int $settings.port)) $settings }}
+  {{- end }}
+{{- end }}
+{{- toJson $protocols }}
 {{- end }}
 
 {{/* The values in which nodes must be alike to connect, and which a rolling update therefore cannot change. */}}

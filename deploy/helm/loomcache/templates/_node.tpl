@@ -7,7 +7,7 @@ Argo CD also runs it before the first installation. */}}
 - name: plugins-{{ $i }}
   {{- include "loomcache.toolContainer" (dict "root" $ "image" $plugin.image) | nindent 2 }}
   {{- include "loomcache.script" (dict "root" $ "name" "copy-plugins") | nindent 2 }}
-  args: {{ prepend $plugin.files "copy-plugins" | toJson }}
+  args: {{ concat (list "copy-plugins") $plugin.files (list "--libraries") ($plugin.libraries | default list) | toJson }}
   volumeMounts: [{name: plugins, mountPath: /loomcache-volume}]
 {{- end }}
 {{- end }}
@@ -35,13 +35,13 @@ Argo CD also runs it before the first installation. */}}
 - name: LOOMCACHE_NODE_ID
   valueFrom: {fieldRef: {fieldPath: metadata.name}}
 {{- if include "loomcache.isCluster" . }}
-{{- if eq .Values.cluster.discovery "dns" }}
+{{- if ne .Values.cluster.discovery "kubernetes" }}
 - name: LOOMCACHE_NODE_MACHINE
   valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
 {{- end }}
 # This name stays the same when the pod's IP address changes.
 - {name: LOOMCACHE_CLUSTER_HOST, value: "$(LOOMCACHE_NODE_ID).{{ include "loomcache.podDomain" . }}"}
-- {name: LOOMCACHE_DISCOVERY_PLUGIN, value: {{ .Values.cluster.discovery }}}
+- {name: LOOMCACHE_DISCOVERY_PLUGIN, value: {{ quote .Values.cluster.discovery }}}
 - {name: LOOMCACHE_DISCOVERY_DNS_NAME, value: {{ include "loomcache.podDomain" . }}}
 - {name: LOOMCACHE_DISCOVERY_KUBERNETES_SERVICE, value: {{ $fullname }}-headless}
 # Only one discovery plugin is used. The list repeats the optional variables of the image.
@@ -57,7 +57,9 @@ Argo CD also runs it before the first installation. */}}
 {{- with $credentials.password }}
 {{- $file := print "/etc/loomcache-password/" (first .keys) }}
 {{- /* The node accepts a user without a login only with allow_open. */}}
-- {name: LOOMCACHE_SERVER_ALLOW_OPEN, value: "{{ and $.root.Values.memcached.enabled (ne $.root.Values.memcached.user "") }}"}
+{{- $isOpen := false }}
+{{- range include "loomcache.protocols" $.root | fromJson }}{{ $isOpen = or $isOpen (not (empty .user)) }}{{ end }}
+- {name: LOOMCACHE_SERVER_ALLOW_OPEN, value: "{{ $isOpen }}"}
 - {name: LOOMCACHE_SERVER_REQUIREPASS_FILE, value: {{ $file }}}
 - {name: LOOMCTL_PASSWORD_FILE, value: {{ $file }}}
 {{- range rest .keys }}
@@ -82,6 +84,11 @@ Argo CD also runs it before the first installation. */}}
 {{- end }}
 - {name: LOOMCTL_CACERT, value: /etc/loomcache-tls/ca.crt}
 - {name: LOOMCTL_SNI, value: {{ $fullname }}}
+{{- end }}
+{{- $libraries := list }}
+{{- range .Values.plugins }}{{ $libraries = concat $libraries (.libraries | default list) }}{{ end }}
+{{- if $libraries }}
+- {name: LD_LIBRARY_PATH, value: /opt/loomcache-plugins/lib}
 {{- end }}
 {{- range deepCopy .Values.extraEnvVars }}
 {{- if $isCheck }}{{ include "loomcache.makeOptional" (list $.root (.valueFrom).secretKeyRef (.valueFrom).configMapKeyRef) }}{{ end }}

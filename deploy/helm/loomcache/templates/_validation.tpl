@@ -59,6 +59,20 @@
     {{- fail "service.ports.memcached and service.ports.redis must differ." }}
   {{- end }}
 {{- end }}
+{{- range omit (include "loomcache.protocols" . | fromJson) "memcached" }}
+  {{- if or (eq (int .port) (int $v.service.ports.redis)) (and $v.memcached.enabled (eq (int .port) (int $v.service.ports.memcached))) }}
+    {{- fail (printf "The port %d of a protocol in configuration is also in service.ports. Choose another one." (int .port)) }}
+  {{- end }}
+{{- end }}
+{{- $copied := list }}
+{{- range $v.plugins }}
+  {{- range concat .files (.libraries | default list) }}
+    {{- if has (base .) $copied }}
+      {{- fail (printf "plugins lists two files with the name %s, and one would replace the other. List it once, or rename one." (base .)) }}
+    {{- end }}
+    {{- $copied = append $copied (base .) }}
+  {{- end }}
+{{- end }}
 {{- if and $v.metrics.serviceMonitor.enabled (not $v.metrics.enabled) }}
   {{- fail "metrics.serviceMonitor.enabled needs metrics.enabled=true." }}
 {{- end }}

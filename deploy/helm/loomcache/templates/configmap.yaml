@@ -5,7 +5,7 @@ kind: ConfigMap
 metadata: {{- include "loomcache.metadata" (dict "root" . "suffix" "-release") | nindent 2 }}
 data:
   architecture: {{ .Values.architecture }}
-  discovery: {{ .Values.cluster.discovery }}
+  discovery: {{ quote .Values.cluster.discovery }}
   pods: {{ include "loomcache.replicas" . | quote }}
   copies: {{ eq .Values.architecture "replication" | ternary .Values.cluster.replicas 1 | quote }}
   expect: {{ max .Values.replicaCount .Values.cluster.replicas | quote }}

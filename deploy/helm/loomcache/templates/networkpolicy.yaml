@@ -12,7 +12,7 @@ spec:
         - podSelector:
             matchLabels: {{- include "loomcache.selectorLabels" . | nindent 14 }}
       ports: [{port: cache}, {port: peer}]
-    - ports: [{port: cache}{{ if .Values.memcached.enabled }}, {port: memcached}{{ end }}]
+    - ports: [{port: cache}{{ range $name, $_ := include "loomcache.protocols" . | fromJson }}, {port: {{ $name }}}{{ end }}]
       {{- if not .Values.networkPolicy.allowExternal }}
       from:
         - podSelector:

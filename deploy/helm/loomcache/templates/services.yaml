@@ -28,3 +28,6 @@ spec:
     {{- if .Values.memcached.enabled }}
     - {name: memcached, port: {{ .Values.service.ports.memcached }}, targetPort: memcached{{ with .Values.service.nodePorts.memcached }}, nodePort: {{ . }}{{ end }}}
     {{- end }}
+    {{- range $name, $protocol := omit (include "loomcache.protocols" . | fromJson) "memcached" }}
+    - {name: {{ $name }}, port: {{ int $protocol.port }}, targetPort: {{ $name }}}
+    {{- end }}

@@ -67,8 +67,8 @@ spec:
             - {name: peer, containerPort: 17654}
             - {name: metrics, containerPort: 9090}
             - {name: health, containerPort: 8080}
-            {{- if .Values.memcached.enabled }}
-            - {name: memcached, containerPort: 11211}
+            {{- range $name, $protocol := include "loomcache.protocols" . | fromJson }}
+            - {name: {{ $name }}, containerPort: {{ int $protocol.port }}}
             {{- end }}
           # Liveness requires only that the process responds, because a restart cannot restore a quorum.
           {{- range $probe, $path := dict "startupProbe" "/livez" "livenessProbe" "/livez" "readinessProbe" "/readyz" }}
