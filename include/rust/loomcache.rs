@@ -168,6 +168,8 @@ pub const LOOM_EXT_LOOP: *const c_char =
     loom_text!("loom.loop/1");
 pub const LOOM_KIND_DISCOVERY: *const c_char =
     loom_text!("loom.discovery/1");
+pub const LOOM_EXT_NODE: *const c_char =
+    loom_text!("loom.node/1");
 pub const LOOM_HINT_LOCATIONS: u32 = 1;
 pub const LOOM_ENTRY_VALUE_MASK: u32 = 16777215;
 pub const LOOM_ENTRY_FIELDS: u32 = 50331648;
@@ -703,6 +705,16 @@ pub struct loom_peer {
     pub machine: *const c_char,
 }
 record!(loom_peer, struct_size);
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct loom_node {
+    pub struct_size: u32,
+    pub is_trial: bool,
+    pub this: Option<unsafe extern "C" fn(host: *const loom_host) -> *const loom_peer>,
+    pub is_stopping: Option<unsafe extern "C" fn(host: *const loom_host) -> bool>,
+}
+record!(loom_node, struct_size);
 
 #[repr(C)]
 #[derive(Clone, Copy)]

@@ -11,8 +11,8 @@
 
 #include "core/base/clock.h"
 #include "core/plugin/host.h"
-#include "plugins/internal/common/stub_host.h"
 #include "plugins/internal/cluster/discovery_api.h"
+#include "plugins/internal/common/stub_host.h"
 #include "tools/check/conformance.h"
 
 #define WAITERS_MAX 256u
