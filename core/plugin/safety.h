@@ -15,7 +15,7 @@ extern struct safety_hooks {
     /* check_file() may refuse a third-party file before any of its code runs. */
     int (*check_file)(const char *path, uint64_t content_hash, struct error *error);
     /* finish_copy() receives the copy in memory of such a file. It returns true if it has replaced
-     * name[], which has PATH_MAX bytes, with that of another copy. */
+     * name[], which has PATH_MAX bytes, with another file of that build. */
     bool (*finish_copy)(int fd, const char *path, uint64_t content_hash, char *name);
     /* foresee() receives each key that a change is about to apply, and then NULL. The last call
      * returns LOOM_E_BUSY if the change must be repeated after a pre-flight check. */

@@ -100,6 +100,8 @@ def test_plugin_tutorial(scene, author):
     with writer.during():
         assert "draws=5" in author.follow("Deploy it")
         expect(release, b"mine", {"eviction": "1.0"})
+        # perf needs a real file for the symbols, although the pod cannot write a copy.
+        assert "/plugins/eviction_mine.so" in release.kubectl("exec", "loomcache-0", "--", "cat", "/proc/1/maps")
     with writer.during():
         author.follow("Upgrade it")
         expect(release, b"mine", {"eviction": "1.1"})

@@ -4,14 +4,18 @@
  * $TMPDIR/loomcache-UID/HASH-NAME where that is possible. A node holds a shared lock on each copy
  * that it uses, and removes those that no node has started with for a day. */
 #include <dirent.h>
+#include <dlfcn.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <link.h>
+#include <linux/magic.h>
 #include <stdlib.h>
 #include <sys/file.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
+#include <sys/statvfs.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -21,12 +25,14 @@
 
 /* GCC makes the static members of C++ classes and of inline functions unique in the process, so a
  * new build would use the tables, and thus the code, of the first. Weak symbols, which Clang emits
- * for them, bind within the build. elf_check() has checked the bounds of the section headers. */
-static void weaken_unique_symbols(char *file, size_t bytes)
+ * for them, bind within the build. elf_check() has checked the bounds of the section headers.
+ * The result is true if the file had such a symbol. */
+static bool weaken_unique_symbols(char *file, size_t bytes)
 {
     const ElfW(Ehdr) *header = (const void *)file;
+    bool is_changed = false;
 
-    if (header->e_shoff == 0 || header->e_shentsize != sizeof(ElfW(Shdr))) return;
+    if (header->e_shoff == 0 || header->e_shentsize != sizeof(ElfW(Shdr))) return false;
     for (size_t i = 0; i < header->e_shnum; i++) {
         ElfW(Shdr) table;
 
@@ -38,10 +44,22 @@ static void weaken_unique_symbols(char *file, size_t bytes)
             unsigned char *info = (unsigned char *)file + table.sh_offset + k * sizeof(ElfW(Sym)) +
                                   offsetof(ElfW(Sym), st_info);
 
-            if (ELF64_ST_BIND(*info) == STB_GNU_UNIQUE)
-                *info = ELF64_ST_INFO(STB_WEAK, ELF64_ST_TYPE(*info));
+            if (ELF64_ST_BIND(*info) != STB_GNU_UNIQUE) continue;
+            *info = ELF64_ST_INFO(STB_WEAK, ELF64_ST_TYPE(*info));
+            is_changed = true;
         }
     }
+    return is_changed;
+}
+
+/* A container with a read-only root has no place for a copy, but nothing overwrites the files of
+ * its image. If the dynamic linker knows the path, the file has been replaced nevertheless. */
+static bool is_in_image(const char *path)
+{
+    struct statfs system;
+
+    return statfs(path, &system) == 0 && system.f_type == OVERLAYFS_SUPER_MAGIC &&
+           (system.f_flags & ST_RDONLY) && dlopen(path, RTLD_LAZY | RTLD_NOLOAD) == NULL;
 }
 
 /* open_copies() returns the directory of the copies, or -1 if another user could replace it. */
@@ -128,7 +146,8 @@ bool copy_finish(int fd, const char *path, uint64_t content_hash, char *name)
     bool is_kept = false;
 
     if (contents == MAP_FAILED) return false;
-    weaken_unique_symbols(contents, bytes);
+    bool is_changed = weaken_unique_symbols(contents, bytes);
+
     snprintf(file, sizeof file, "%016" PRIx64 "-%.200s", content_hash, strrchr(path, '/') + 1);
     int dir = open_copies(copies);
 
@@ -139,5 +158,6 @@ bool copy_finish(int fd, const char *path, uint64_t content_hash, char *name)
     }
     munmap(contents, bytes);
     if (is_kept) snprintf(name, PATH_MAX, "%.3000s/%s", copies, file);
+    else if ((is_kept = !is_changed && is_in_image(path))) snprintf(name, PATH_MAX, "%s", path);
     return is_kept;
 }
