@@ -171,11 +171,11 @@ uint64_t plugin_file_hash(const struct loom_plugin *about)
 static bool is_own_file(const char *path)
 {
     const char *name = strrchr(path, '/') + 1;
-    char dir[PATH_MAX];
+    char given[PATH_MAX], dir[PATH_MAX];
 
-    plugin_file_default_path(dir, sizeof dir);
-    return option_lists_word(LOOM_OWN_PLUGINS, name) && path + strlen(dir) + 1 == name &&
-           strncmp(path, dir, strlen(dir)) == 0;
+    plugin_file_default_path(given, sizeof given);
+    return option_lists_word(LOOM_OWN_PLUGINS, name) && realpath(given, dir) != NULL &&
+           path + strlen(dir) + 1 == name && strncmp(path, dir, strlen(dir)) == 0;
 }
 
 /* load_copy() loads a copy. The descriptor of one in memory stays open, so that its name stays

@@ -18,6 +18,7 @@
 #include "core/plugin/descriptor.h"
 #include "core/plugin/options.h"
 
+#define ABSENT_REMEDY "add its directory to plugins.path, or its file to plugins.load, and restart"
 #define FILES_MAX REGISTRY_PLUGINS_MAX
 /* This is the size of struct loom_descriptor in ABI 1.0. It is not sizeof, because the struct may
  * grow and old plugins must still load. */
@@ -354,7 +355,7 @@ static int refuse_absent(struct registry *registry, enum plugin_kind kind, const
     scan_search_path(registry, &guess, NULL);
     return error_set(error, LOOM_E_CONFIG, "cannot find %s \"%s\" (%s) in %.250s%s%s%s%s",
                      plugin_kind_noun(kind), shown, file, registry->path, DID_YOU_MEAN(guess.near),
-                     *guess.near ? "" : ". Install it there, or choose another one");
+                     *guess.near ? " If not, " ABSENT_REMEDY : ". To use it, " ABSENT_REMEDY);
 }
 
 int registry_find(struct registry *registry, enum plugin_kind kind, const char *name,

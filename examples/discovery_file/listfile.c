@@ -1,5 +1,5 @@
 /* This example discovery plugin reads the peers from a file once per second. Each line of the file
- * has the form "name host port". listfile.rs is the same plugin in Rust. */
+ * has the form "name host port". */
 #include <loomcache/discovery.h>
 
 #include <stdio.h>

@@ -56,6 +56,12 @@ struct arguments {
     bool is_restarted; /* True in the process that check_process_restart() has started. */
 };
 
+static bool refuse_word(const char *problem, const char *word)
+{
+    fprintf(stderr, "loomcache-check: %s: %s\n", problem, word);
+    return false;
+}
+
 static bool parse_count(const char *flag, const char *text, uint64_t *ret)
 {
     if (bytes_to_u64(slice_of_text(text), ret) && *ret > 0 && *ret <= UINT32_MAX) return true;
@@ -83,7 +89,7 @@ static bool parse_flag(const char *flag, const char *value, struct arguments *re
     else if (strcmp(flag, "--svg") == 0) ret->trace.svg_path = value;
     else if (strcmp(flag, "--samples") == 0) ret->samples = value;
     else if (strcmp(flag, "--path") == 0) snprintf(ret->path, sizeof ret->path, "%s", value);
-    else return false;
+    else return refuse_word("unknown option", flag);
     return true;
 }
 
@@ -106,7 +112,7 @@ static bool parse_arguments(char **argv, struct arguments *ret)
     ret->limits.cpu_s = ret->is_quick ? QUICK_CPU_S : CPU_S;
     if (ret->n_steps == 0) ret->n_steps = ret->is_quick ? QUICK_STEPS : CONFORMANCE_STEPS;
     for (ret->settings = ++argv; *argv != NULL; argv++)
-        if (strchr(*argv, '=') == NULL) return false;
+        if (strchr(*argv, '=') == NULL) return refuse_word("expected KEY=VALUE after FILE", *argv);
     return true;
 }
 

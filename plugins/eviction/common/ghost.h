@@ -24,7 +24,8 @@
 
 struct ghost_block;
 
-/* A ghost list. If all members except host are zero, the list is empty and holds no memory. */
+/* A ghost list. If all members except host are zero, the list is empty and holds no memory. Set
+ * host in init(), and call ghost_clear() in fini(). */
 struct ghost {
     const struct loom_host *host;
     uint32_t *heads; /* Heads of the hash chains. n_heads is a power of two. */

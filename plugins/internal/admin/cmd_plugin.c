@@ -327,7 +327,7 @@ static void run_plugin_swap(struct call *call)
     if (!plugin_kind_of(kind_name, &kind) || n_words % 2 != 0 || n_words > 2 * SWAP_OPTIONS_MAX) {
         call_error(call,
                    "invalid arguments for PLUGIN SWAP: expected eviction, discovery or exporter, a "
-                   "plugin name, and up to %u options with their values",
+                   "plugin name, and up to %u pairs of words such as: depth 2",
                    SWAP_OPTIONS_MAX);
         return;
     }

@@ -45,6 +45,17 @@ int crash_marker_check(const struct plugin *plugin, struct error *error)
                      plugin->name, path);
 }
 
+int crash_marker_check_name(const struct plugin *plugin, struct error *error)
+{
+    if (plugin->kind != PLUGIN_EVICTION || strcmp(plugin->vendor, "LoomCache") == 0 ||
+        !option_lists_word("lru, none", plugin->name))
+        return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "reserved name: %.300s provides the eviction policy %s, but the node needs "
+                     "its own as the substitute for a policy that has crashed. Rename yours",
+                     plugin->file, plugin->name);
+}
+
 /* The file is not synced. It survives the process, and a power loss costs only one more crash. */
 static void write_marker(const struct plugin *plugin)
 {
@@ -113,6 +124,8 @@ int crash_marker_open(struct config *config, struct ini_errors *errors, struct e
              dir != NULL && config->server.persistence_enabled ? dir->text : "");
     running = config;
     n_substitutions = 0;
+    for (size_t i = 0; rc == 0 && config->registry && i < registry_count(config->registry); i++)
+        rc = crash_marker_check_name(registry_at(config->registry, i), error);
     for (size_t i = 0; rc == 0 && *data_dir != '\0' && (key = config_key_at(config, i)); i++)
         if (key->def.can_evict && key->def.option.type == LOOM_OPT_STR && *key->text != '\0')
             rc = substitute_key(config, key, error);

@@ -24,6 +24,8 @@ void crash_report_install(void);
  * marker. crash_marker_close() must be called before the configuration is freed. [init] */
 int crash_marker_open(struct config *config, struct ini_errors *errors, struct error *error);
 void crash_marker_close(struct server *server);
+/* crash_marker_check_name() refuses a third-party policy that has the name of a substitute. */
+int crash_marker_check_name(const struct plugin *plugin, struct error *error);
 /* crash_marker_blame() marks the builds that README.md lists. `plugin` is the innermost plugin on
  * the stack, or NULL. A signal handler may call it. */
 void crash_marker_blame(const struct plugin *plugin);

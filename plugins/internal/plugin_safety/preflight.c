@@ -256,7 +256,8 @@ static int check_with_options(const struct config *config, const struct plugin *
     static size_t n_passed;
 
     if (!plugin_is_third_party(plugin)) return 0;
-    if (crash_marker_check(plugin, error) != 0) return LOOM_E_CONFIG;
+    if (crash_marker_check_name(plugin, error) != 0 || crash_marker_check(plugin, error) != 0)
+        return LOOM_E_CONFIG;
     if (!config_uses(config, plugin) && libraries_check(plugin, error) != 0) return LOOM_E_CONFIG;
     struct preflight_check *c = new_check(config, plugin, plugin->file, plugin->content_hash);
     uint64_t digest = c != NULL ? c->digest : 0;

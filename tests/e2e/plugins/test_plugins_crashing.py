@@ -133,6 +133,13 @@ def test_a_cluster_outlives_a_swapped_in_policy_and_takes_its_correction(scene):
     until(lambda: not re.search("builds differ|crashed", doctor.report(first)), lambda: doctor.report(first))
 
 
+def test_a_policy_cannot_take_the_name_of_a_substitute(scene):
+    file = install_life(scene.directory)
+    file.write_bytes(file.read_bytes().replace(b"keeper\0", b"none\0\0\0"))
+    node = scene.node(plugins__load=file, wait=False)
+    assert node.ended() == 2 and "reserved name" in node.log()
+
+
 def test_a_file_that_crashes_when_it_is_loaded_never_enters_the_node(scene):
     install_life(scene.directory)
     node = scene.node(scene.file("n.ini", ""), plugins__path=f"{scene.directory}:{where.build() / 'plugins'}",

@@ -65,13 +65,15 @@ Test(registry, says_what_is_near)
 {
     char want[600];
 
-    snprintf(want, sizeof want, "cannot find eviction policy \"toi\" (eviction_toi.so) in %s; did you mean toy?",
+    snprintf(want, sizeof want,
+             "cannot find eviction policy \"toi\" (eviction_toi.so) in %s; did you mean toy? "
+             "If not, add its directory to plugins.path, or its file to plugins.load, and restart",
              scratch_dir());
     cr_expect(eq(str, (char *)absent(PLUGIN_EVICTION, "toi"), want));
-    snprintf(
-        want, sizeof want,
-        "cannot find storage backend \"memory\" (storage_memory.so) in %s. Install it there, or choose another one",
-        scratch_dir());
+    snprintf(want, sizeof want,
+             "cannot find storage backend \"memory\" (storage_memory.so) in %s. "
+             "To use it, add its directory to plugins.path, or its file to plugins.load, and restart",
+             scratch_dir());
     cr_expect(eq(str, (char *)absent(PLUGIN_STORAGE, "memory"), want));
     cr_expect(registry_has(registry, PLUGIN_STORAGE, "memory") == false);
 }
