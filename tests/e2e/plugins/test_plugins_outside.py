@@ -1,4 +1,5 @@
 """This suite builds bundled plugins as a third party would, to prove that they need only the installed headers."""
+import filecmp
 import os
 import shutil
 import subprocess
@@ -49,5 +50,6 @@ def test_a_plugin_builds_and_runs_outside_the_tree(scene, directory):
                    env={"PATH": os.environ["PATH"], "PKG_CONFIG_PATH": str(next(prefix.rglob("loomcache.pc")).parent)})
     node = PLUGINS[directory](scene, path := source / f"{library}.so")
     with open(f"/proc/{node.process.pid}/maps", encoding="utf-8") as maps:
-        assert {line.split()[-1] for line in maps if f"/{library}.so" in line} == {str(path)}
+        [copy] = {line.split()[-1] for line in maps if f"{library}.so" in line}
+    assert filecmp.cmp(copy, path, shallow=False)
     assert "invalid API use" not in node.log()
