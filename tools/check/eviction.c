@@ -434,13 +434,44 @@ static int run_filling(struct filling *f, struct error *error)
     return close_model(m, before, error);
 }
 
+/* A node's limit, keys and values may be far larger than those of the other checks. */
+static int try_extremes(const struct subject *s, struct error *error)
+{
+    static char text[1u << 20];
+    const uint64_t before = mem_used(MEM_PLUGIN);
+    struct model m = {.subject = s};
+
+    conformance_activity("with a large limit, long keys and large values");
+    for (uint64_t limit = 64u << 20; limit <= UINT64_C(4) << 30; limit *= 8) {
+        const struct store_settings settings = {
+            .n_partitions = 1, .max_memory = limit, .inline_max = 1024, .hash_seed = 1};
+        const struct store_policy choice = {s->plugin, s->settings, s->n_settings, false};
+
+        if ((m.store = store_open(&settings, &choice, error)) == NULL) return error->code;
+        for (size_t bytes = 1; bytes <= sizeof text; bytes *= 4) {
+            struct store_key key;
+
+            store_key_make(m.store, slice_of(text, MIN(bytes, 4096)), 0, &key);
+            partition_lock(key.partition, CONFORMANCE_NOW_MS);
+            loom_entry *old = partition_find(&key, STORE_READ);
+
+            partition_put(&key, &(struct store_put){.value = {text, bytes}, .old = old}, NULL);
+            partition_unlock(key.partition);
+        }
+        store_set_limits(m.store, 0, 1);
+        store_rebalance(m.store, CONFORMANCE_NOW_MS);
+        if (close_model(&m, before, error) != 0) return error->code;
+    }
+    return 0;
+}
+
 static int try_million(const struct subject *s, struct error *error)
 {
     const uint64_t n = MIN(s->n_steps, CONFORMANCE_STEPS) * FULL_ENTRIES / CONFORMANCE_STEPS;
     struct filling base = {.m.subject = s, .n_entries = BASE_ENTRIES, .window_max_ns = UINT64_MAX};
     struct filling full = {.m.subject = s, .n_entries = (uint32_t)MAX(n, BASE_ENTRIES)};
 
-    if (run_filling(&base, error) != 0) return error->code;
+    if (try_extremes(s, error) != 0 || run_filling(&base, error) != 0) return error->code;
     full.window_max_ns = MAX(WINDOW_NS, base.operation_ns * SLOWDOWN_MAX * WINDOW_OPERATIONS);
     if (run_filling(&full, error) != 0) return error->code;
     if (n == FULL_ENTRIES) return 0;

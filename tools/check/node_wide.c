@@ -11,10 +11,10 @@
 
 #include "core/base/clock.h"
 #include "core/plugin/host.h"
-#include "plugins/internal/cluster/discovery_api.h"
 #include "plugins/internal/common/stub_host.h"
 #include "tools/check/conformance.h"
 
+#define FIRST_REPORT_MS 5000u /* A node waits this long in a swap (DISCOVERY_SWAP_WAIT_MS). */
 #define WAITERS_MAX 256u
 #define POSTS_MAX 1024u
 #define PAGES_MAX 64u
@@ -442,7 +442,7 @@ static void await_first_report(void)
 {
     const uint64_t began_ms = loop.now_ms, began_ns = clock_monotonic_ns();
 
-    while (!loop.has_reported && loop.now_ms - began_ms < DISCOVERY_SWAP_WAIT_MS) {
+    while (!loop.has_reported && loop.now_ms - began_ms < FIRST_REPORT_MS) {
         conformance_progress();
         poll_watches();
         loop.now_ms = began_ms + (clock_monotonic_ns() - began_ns) / 1000000;
@@ -470,7 +470,7 @@ static int try_first_report(const struct subject *s, struct error *error)
         return error_set(error, LOOM_E_STATE,
                          "the plugin called neither set_peers() nor failed() within %u s of "
                          "init(), so a node would refuse to swap to it",
-                         DISCOVERY_SWAP_WAIT_MS / 1000);
+                         FIRST_REPORT_MS / 1000);
     if (loop.first_report.code == 0) return 0;
     if (s->has_options)
         return error_set(error, LOOM_E_IO, "the first lookup failed with the given options: %s",

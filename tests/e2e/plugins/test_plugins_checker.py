@@ -65,6 +65,7 @@ def test_policies_that_break_when_they_grow():
     correct, *_ = expect("faulty_eviction", {
         "none": None, "narrow_count": "evict() returned no victim", "narrow_reference": "the policy does not hold",
     }, "--steps", "200000")
+    expect("faulty_eviction", {"narrow_limit": "SIGABRT with a large limit"})
     expect("faulty_eviction", {"scan": "too slow as it grows"}, "--steps", "700000")
     assert "handles a million entries # SKIP not checked: --steps allowed only 110000 entries" in correct
 
