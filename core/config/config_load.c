@@ -6,6 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/config/config_private.h"
+#include "core/plugin/safety.h"
 
 /* If memory runs out, the warning is dropped, because a lost warning should not prevent startup. */
 void config_warn(struct config *config, const char *format, ...)
@@ -206,6 +207,7 @@ static int config_fill(struct config *config, const struct config_owner *owner,
     if (rc == 0) rc = config_check_plugins(config, &state->sources, error);
     if (rc == 0 && !config_add_constants(config)) rc = config_no_memory(error);
     if (rc == 0) rc = config_adopt_plugins(config, error);
+    if (rc == 0) rc = SAFETY_CALL(substitute, config, error);
     if (rc == 0) rc = config_check_chosen(config, error);
     for (size_t i = 0; i < state->n_tables && rc == 0; i++)
         if (tables[i]->check_sections != NULL)

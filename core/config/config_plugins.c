@@ -110,10 +110,9 @@ int config_check_option(const struct config *config, const struct config_key *ke
                         struct error *error)
 {
     bool restarts = plugin_can_swap(key->plugin) && !(key->def.option.flags & LOOM_OPTION_LIVE);
-    int rc = config_check_plugin(config, key->plugin, error);
+    int rc = restarts && error != NULL ? SAFETY_CALL(check_plugin, config, key->plugin, error) : 0;
 
-    if (rc != 0 || error == NULL || !restarts) return rc;
-    return SAFETY_CALL(check_plugin, config, key->plugin, error);
+    return rc != 0 ? rc : config_check_plugin(config, key->plugin, error);
 }
 
 static bool is_among(const struct plugin *plugin, const struct plugin *const *all, size_t n)
@@ -214,13 +213,13 @@ static int choose_list(struct config *config, enum plugin_kind kind, const char 
 }
 
 /* validate_node_wide() calls the plugin's validate_options(). If the plugin is not in use yet, it
- * also runs the pre-flight check in a separate process. */
+ * first runs the pre-flight check in a separate process. */
 static int validate_node_wide(const struct config *c, const struct plugin *plugin,
                               struct error *error)
 {
-    int rc = config_check_plugin(c, plugin, error);
+    int rc = config_uses(c, plugin) ? 0 : SAFETY_CALL(check_plugin, c, plugin, error);
 
-    return rc != 0 || config_uses(c, plugin) ? rc : SAFETY_CALL(check_plugin, c, plugin, error);
+    return rc != 0 ? rc : config_check_plugin(c, plugin, error);
 }
 
 int config_choose_node_wide(struct config *c,

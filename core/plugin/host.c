@@ -8,6 +8,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/plugin/slow.h"
 
 static const char *instance_section(const struct plugin_instance *instance)
 {
@@ -229,9 +230,12 @@ int plugin_instance_create(const struct plugin *plugin, const struct option_sett
                        instance->self, error);
     if (rc == 0) rc = own_strings(instance, settings, n_settings);
     if (rc == LOOM_E_NOMEM) goto no_memory;
-    if (rc == 0 && plugin_head(plugin)->validate_options != NULL &&
-        (rc = plugin_head(plugin)->validate_options(instance->self, &instance->host)) != 0)
-        rc = report_start_error(instance, rc, error);
+    if (rc == 0 && plugin_head(plugin)->validate_options != NULL) {
+        SLOW_MARKED(SLOW_POLICY, plugin->kind == PLUGIN_EVICTION ? SLOW_COUNTED : SLOW_NO_CALL,
+                    SLOW_NO_CALL,
+                    rc = plugin_head(plugin)->validate_options(instance->self, &instance->host));
+        if (rc != 0) rc = report_start_error(instance, rc, error);
+    }
     if (rc == 0) *ret = instance;
     else plugin_instance_destroy(instance);
     return rc;

@@ -22,8 +22,13 @@ extern struct safety_hooks {
     int (*foresee)(struct config *config, const struct config_key *key, struct error *error);
     /* check_plugin() returns the result of the pre-flight check with the configured options. */
     int (*check_plugin)(const struct config *config, const struct plugin *, struct error *error);
-    /* blame() is told of the plugin for which the watchdog ends the process. [any-thread] */
+    /* substitute() replaces the policies that have crashed, before any of them runs. [init] */
+    int (*substitute)(struct config *config, struct error *error);
+    /* blame() receives the plugin for which the watchdog ends the process, or NULL. [any-thread] */
     void (*blame)(const struct plugin *plugin);
+    /* create_thread() starts every thread of the process, by calling create(). [any-thread] */
+    int (*create_thread)(typeof(pthread_create) *create, pthread_t *ret,
+                         const pthread_attr_t *attributes, void *(*run)(void *), void *arg);
 } safety_hooks;
 
 /* SAFETY_CALL() calls a hook that returns a value, or is 0 if the hook is NULL. */

@@ -26,19 +26,22 @@ enum slow_category { SLOW_POLICY, SLOW_FUNCTION, SLOW_CALLED_BACK, SLOW_CATEGORI
 
 extern thread_local volatile uint8_t slow_marks[SLOW_CATEGORIES];
 
-#define SLOW_MARKED(category, after, ...)                                                          \
+#define SLOW_MARKED(category, mark, after, ...)                                                    \
     do {                                                                                           \
         const uint8_t after_ = (after);                                                            \
-        STORE_RELAXED(slow_marks[category], SLOW_BEGUN);                                           \
+        STORE_RELAXED(slow_marks[category], mark);                                                 \
         __VA_ARGS__;                                                                               \
         STORE_RELAXED(slow_marks[category], after_);                                               \
     } while (0)
 /* Each of these macros runs a statement that calls a plugin. SLOW_POLICY_CALL() is for an eviction
  * policy. SLOW_CALL() is for the function table of any other kind, and may be nested.
  * SLOW_CALLBACK() is for a callback that a discovery plugin or an exporter has registered. */
-#define SLOW_POLICY_CALL(...) SLOW_MARKED(SLOW_POLICY, SLOW_NO_CALL, __VA_ARGS__)
-#define SLOW_CALL(...) SLOW_MARKED(SLOW_FUNCTION, slow_marks[SLOW_FUNCTION], __VA_ARGS__)
-#define SLOW_CALLBACK(...) SLOW_MARKED(SLOW_CALLED_BACK, SLOW_NO_CALL, __VA_ARGS__)
+#define SLOW_POLICY_CALL(...) SLOW_MARKED(SLOW_POLICY, SLOW_BEGUN, SLOW_NO_CALL, __VA_ARGS__)
+#define SLOW_CALL(...)                                                                             \
+    SLOW_MARKED(SLOW_FUNCTION, SLOW_BEGUN, slow_marks[SLOW_FUNCTION], __VA_ARGS__)
+#define SLOW_CALLBACK(...) SLOW_MARKED(SLOW_CALLED_BACK, SLOW_BEGUN, SLOW_NO_CALL, __VA_ARGS__)
+/* SLOW_POLICY_SETUP() is for a call such as init(), which may be slow, but must return. */
+#define SLOW_POLICY_SETUP(...) SLOW_MARKED(SLOW_POLICY, SLOW_COUNTED, SLOW_NO_CALL, __VA_ARGS__)
 
 /* This struct holds the slow-call timers of one thread. */
 struct slow_watch {

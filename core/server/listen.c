@@ -205,6 +205,11 @@ static void accept_some(struct listener *listener)
     }
 }
 
+void listeners_accept(struct listeners *all)
+{
+    for (uint32_t i = 0; all != NULL && i < all->n; i++) accept_some(&all->at[i]);
+}
+
 static void on_listener_ready(uv_poll_t *poll, int status, int events)
 {
     (void)events;

@@ -16,6 +16,8 @@ int listeners_open(struct server *server, struct listeners **ret, struct error *
 /* listeners_close() stops accepting connections. The handles close in a later event-loop iteration.
  * listeners may be NULL. */
 void listeners_close(struct listeners *listeners);
+/* listeners_accept() accepts clients on another thread, while the control thread cannot. */
+void listeners_accept(struct listeners *listeners);
 
 /* listen_pass_to() passes an accepted socket to a loop. On failure it closes fd. [any-thread] */
 void listen_pass_to(struct loop *loop, int fd);

@@ -4,11 +4,13 @@
 #include <dlfcn.h>
 #include <pthread.h>
 #include <stdio.h>
+#include <threads.h>
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/version.h"
 #include "core/plugin/builds.h"
+#include "core/plugin/safety.h"
 #include "core/server/config_core.h"
 #include "core/server/process.h"
 #include "core/server/run.h"
@@ -64,7 +66,16 @@ LOOM_EXPORT int pthread_create(pthread_t *ret, const pthread_attr_t *attributes,
     typeof(pthread_create) *create;
 
     *(void **)&create = dlsym(RTLD_NEXT, "pthread_create");
-    return watchdog_create_thread(create, ret, attributes, run, arg);
+    if (safety_hooks.create_thread == NULL) return create(ret, attributes, run, arg);
+    return safety_hooks.create_thread(create, ret, attributes, run, arg);
+}
+
+/* That of libc would not call the function above. Both kinds of result are in the same register. */
+LOOM_EXPORT int thrd_create(thrd_t *ret, thrd_start_t run, void *arg)
+{
+    void *(*start)(void *) = (void *(*)(void *))(void (*)(void))run;
+
+    return pthread_create(ret, NULL, start, arg) == 0 ? thrd_success : thrd_error;
 }
 #endif
 

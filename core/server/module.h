@@ -41,7 +41,7 @@ enum module_stop {
     MODULE_STOPS
 };
 
-#define MODULE_FILTERS_MAX 3
+#define MODULE_FILTERS_MAX 4
 
 struct module {
     const char *name;

@@ -37,8 +37,8 @@ static int choose_policy(struct config *config, struct store_policy *ret, struct
     if (ret->plugin == config->eviction_plugin && ret->only_expiring == config->only_expiring)
         return 1;
     ret->settings = config_settings(config, PLUGIN_EVICTION, ret->plugin->name, &ret->n_settings);
-    rc = plugin_check(ret->plugin, ret->settings, ret->n_settings, error);
-    return rc != 0 ? rc : SAFETY_CALL(check_plugin, config, ret->plugin, error);
+    rc = SAFETY_CALL(check_plugin, config, ret->plugin, error);
+    return rc != 0 ? rc : plugin_check(ret->plugin, ret->settings, ret->n_settings, error);
 }
 
 int plugins_can_apply_policy(struct server *server, struct error *error)

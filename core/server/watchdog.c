@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <signal.h>
 #include <string.h>
-#include <sys/mman.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "core/base/log.h"
@@ -14,7 +14,6 @@
 #define CHECK_INTERVAL_MS 250u
 #define PROBE_INTERVAL_NS 250000000u
 #define STUCK_NS 1000000000u
-#define SIGNAL_STACK_BYTES (64u << 10)
 #define PROBE_SIGNAL SIGURG /* SIGURG is used because debuggers pass it on without stopping. */
 
 enum answer { ANSWER_AWAITED, ANSWER_ADVANCED, ANSWER_IN_CORE, ANSWER_IN_PLUGIN };
@@ -60,8 +59,11 @@ static void give_answer(struct watched_thread *t)
                       : uv_now(t->uv) == t->loop_time_ms && attribution_n_returns == t->n_returns;
 
     if (is_same_call) {
+        /* A tail call into a library leaves no frame of the policy on the stack. */
+        strcpy(t->where, "a call into an eviction policy");
         t->plugin = attribution_find(t->where);
-        answer = t->plugin != NULL ? ANSWER_IN_PLUGIN : ANSWER_IN_CORE;
+        answer = t->plugin != NULL || slow_marks[SLOW_POLICY] != SLOW_NO_CALL ? ANSWER_IN_PLUGIN
+                                                                              : ANSWER_IN_CORE;
     }
     if (t->uv != NULL) t->loop_time_ms = uv_now(t->uv);
     else if (slow_marks[SLOW_POLICY] == SLOW_BEGUN)
@@ -90,7 +92,7 @@ static void take_answer(struct watched_thread *t, enum answer answer)
 
     t->is_probed = false;
     /* A bundled policy sleeps only if memory is short, and it is not at fault then. */
-    if (answer == ANSWER_IN_PLUGIN && t->is_asleep && t->plugin->content_hash == 0)
+    if (answer == ANSWER_IN_PLUGIN && t->is_asleep && t->plugin && t->plugin->content_hash == 0)
         answer = ANSWER_IN_CORE;
     t->stuck_ns = answer == ANSWER_IN_PLUGIN ? t->stuck_ns + t->step_ns : 0;
     if (t->stuck_ns < STUCK_NS) return;
@@ -122,7 +124,7 @@ static void check_thread(struct watched_thread *t)
     bool is_busy = t->uv != NULL && used_ns - t->probed_ns >= PROBE_INTERVAL_NS;
 
     if (!is_busy && t->stuck_ns == 0 && !is_in_policy) return;
-    t->step_ns = used_ns - t->probed_ns;
+    t->step_ns = MIN(used_ns - t->probed_ns, STUCK_NS);
     t->is_asleep = t->step_ns < PROBE_INTERVAL_NS / 100 && is_in_policy;
     if (t->is_asleep) t->step_ns = PROBE_INTERVAL_NS;
     t->probed_ns = used_ns;
@@ -157,6 +159,7 @@ int watchdog_start(uint32_t limit_ms, uint32_t slow_ms, struct error *error)
     watchdog.limit_ns = limit_ms * 1000000ull;
     watchdog.slow_ms = slow_ms;
     watchdog.is_running = true;
+    watchdog_watch_thread(true);
     if (pthread_create(&watchdog.thread, NULL, watchdog_main, NULL) == 0) return 0;
     watchdog.is_running = false;
     return error_set(error, LOOM_E_NOMEM, "cannot start the watchdog thread");
@@ -171,6 +174,7 @@ void watchdog_stop(void)
     pthread_cond_signal(&watchdog.wake);
     pthread_mutex_unlock(&watchdog.lock);
     if (was_running) pthread_join(watchdog.thread, NULL);
+    watchdog_watch_thread(false);
 }
 
 static void watch_begin(struct watched_thread *t)
@@ -201,7 +205,7 @@ void watchdog_run(uv_loop_t *uv)
 {
     struct watched_thread self = {.uv = uv};
 
-    if (watched != NULL) watch_end(watched);
+    watchdog_watch_thread(false);
     slow_open(&self.slow, watchdog.slow_ms, PROBE_SIGNAL);
     watch_begin(&self);
     uv_run(uv, UV_RUN_DEFAULT);
@@ -209,54 +213,12 @@ void watchdog_run(uv_loop_t *uv)
     slow_close(&self.slow);
 }
 
-struct watched_start {
-    char signal_stack[SIGNAL_STACK_BYTES];
-    void *(*run)(void *arg), *arg;
-    struct watched_thread thread;
-};
-
-static void end_watched(void *arg)
+void watchdog_watch_thread(bool is_watched)
 {
-    struct watched_start *start = arg;
+    static thread_local struct watched_thread self;
 
-    watch_end(&start->thread);
-    sigaltstack(&(stack_t){.ss_flags = SS_DISABLE}, NULL);
-    munmap(start, sizeof *start);
-}
-
-static void *run_watched(void *arg)
-{
-    struct watched_start *start = arg;
-    sigset_t faults;
-
-    /* The kernel kills the process without a handler if the thread has blocked such a signal. */
-    sigemptyset(&faults);
-    for (const int *n = (int[]){SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, 0}; *n != 0; n++)
-        sigaddset(&faults, *n);
-    pthread_sigmask(SIG_UNBLOCK, &faults, NULL);
-    sigaltstack(&(stack_t){.ss_sp = start->signal_stack, .ss_size = SIGNAL_STACK_BYTES}, NULL);
-    watch_begin(&start->thread);
-    pthread_cleanup_push(end_watched, start);
-    start->arg = start->run(start->arg);
-    arg = start->arg;
-    pthread_cleanup_pop(true);
-    return arg;
-}
-
-int watchdog_create_thread(typeof(pthread_create) *create, pthread_t *ret,
-                           const pthread_attr_t *attributes, void *(*run)(void *), void *arg)
-{
-    /* The allocator itself may start a thread, and untouched pages cost nothing. */
-    struct watched_start *start =
-        mmap(NULL, sizeof *start, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-
-    if (start == MAP_FAILED) return EAGAIN;
-    start->run = run;
-    start->arg = arg;
-    int rc = create(ret, attributes, run_watched, start);
-
-    if (rc != 0) munmap(start, sizeof *start);
-    return rc;
+    watch_end(&self);
+    if (is_watched) watch_begin(&self);
 }
 
 bool watchdog_is_stuck(char ret[ATTRIBUTION_TEXT_BYTES])

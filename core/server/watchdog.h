@@ -26,10 +26,9 @@ int watchdog_start(uint32_t limit_ms, uint32_t slow_ms, struct error *error);
 void watchdog_stop(void);
 /* watchdog_run() calls uv_run() until the loop ends, and monitors the calling thread meanwhile. */
 void watchdog_run(uv_loop_t *uv);
-/* watchdog_create_thread() starts a thread with create(). The thread is monitored, and has an
- * alternate signal stack, on which a stack overflow can be reported. [any-thread] */
-int watchdog_create_thread(typeof(pthread_create) *create, pthread_t *ret,
-                           const pthread_attr_t *attributes, void *(*run)(void *), void *arg);
+/* watchdog_watch_thread() begins or ends the monitoring of the calling thread, which has no event
+ * loop. It must end before the thread does. */
+void watchdog_watch_thread(bool is_watched);
 /* watchdog_is_stuck() returns true if a thread has been in one plugin call for more than a second.
  * It then writes a description of that call to ret. [any-thread] */
 bool watchdog_is_stuck(char ret[ATTRIBUTION_TEXT_BYTES]);

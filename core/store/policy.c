@@ -139,7 +139,8 @@ static struct policy *policy_new(struct pool_part *part, const struct store_poli
                                 &policy->instance, error);
     if (rc == 0) {
         policy->self = policy->instance->self;
-        rc = policy->ops.init(policy->self, &policy->instance->host, &policy->env);
+        SLOW_POLICY_SETUP(
+            rc = policy->ops.init(policy->self, &policy->instance->host, &policy->env));
         if (rc == 0) return policy;
         plugin_instance_failed(policy->instance, rc, error);
     }
@@ -150,7 +151,7 @@ static struct policy *policy_new(struct pool_part *part, const struct store_poli
 static void policy_free(struct policy *policy)
 {
     if (policy == NULL) return;
-    if (policy->ops.fini != NULL) policy->ops.fini(policy->self);
+    if (policy->ops.fini != NULL) SLOW_POLICY_SETUP(policy->ops.fini(policy->self));
     plugin_instance_destroy(policy->instance);
     mem_free(MEM_PLUGIN, policy);
 }
@@ -212,7 +213,7 @@ int store_change_option(struct store *store, const struct plugin *plugin,
 
             if (rc == 0 && newest->instance->plugin == plugin &&
                 newest->n_faults < POLICY_FAULTS_MAX)
-                rc = plugin_instance_change(newest->instance, option, value);
+                SLOW_POLICY_SETUP(rc = plugin_instance_change(newest->instance, option, value));
         }
         partition_unlock(p);
     }

@@ -70,8 +70,8 @@ def symbols(file, *options):
     """(defined, undefined) global symbols."""
     lines = object_listings().get(file) or output("nm", "-gP", *options, file).splitlines()
     found = [line.split()[:2] for line in lines]
-    # main.c only wraps the C library's function, whose callers therefore do not depend on that file.
-    found = [(name, kind) for name, kind in found if name != "pthread_create"]
+    # main.c only wraps the C library's functions, whose callers therefore do not depend on that file.
+    found = [(name, kind) for name, kind in found if name not in ("pthread_create", "thrd_create")]
     return ({name for name, kind in found if kind not in "Uvw"}, {name for name, kind in found if kind == "U"})
 
 

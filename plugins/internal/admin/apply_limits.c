@@ -77,7 +77,11 @@ enum apply_result apply_check_limits(struct config *config, const struct apply_q
     char text[OPTION_TEXT_MAX];
     uint64_t bytes;
 
-    config_lock(config);
+    /* An I/O thread must not wait for a plugin that starts or stops. */
+    if (!config_lock_briefly(config)) {
+        text_add(messages, "another change of the settings is in progress. Try again%c", '\0');
+        return APPLY_REFUSED;
+    }
     const struct config_key *key = apply_find_setting(config, question->name);
 
     if (key != NULL && !apply_is_limit(key)) key = NULL;

@@ -4,6 +4,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/server/conn_requests.h"
+#include "core/server/listen.h"
 #include "core/server/plugins.h"
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/common/may_defer.h"
@@ -35,6 +36,21 @@ static void end_job(struct server *server, struct control_job *job)
     job->done(server, job);
 }
 
+static void set_running(struct control_queue *queue, bool is_running)
+{
+    pthread_mutex_lock(&control_lock);
+    queue->is_running = is_running;
+    pthread_mutex_unlock(&control_lock);
+}
+
+/* The lock keeps the control thread, which owns the listeners, inside its job meanwhile. */
+void control_tick(struct server *server)
+{
+    pthread_mutex_lock(&control_lock);
+    if (admin_of(server)->control.is_running) listeners_accept(server->listeners);
+    pthread_mutex_unlock(&control_lock);
+}
+
 /* Only one attempt runs in each iteration of the loop, because the thread also serves probes. */
 static void on_control_timer(uv_timer_t *timer)
 {
@@ -47,7 +63,9 @@ static void on_control_timer(uv_timer_t *timer)
     if (!preflight_poll(&queue->checks)) return;
     server_enable_filter(server, &control_filter, true);
     preflight_enter(&queue->checks);
+    set_running(queue, true);
     job->run(server, job);
+    set_running(queue, false);
     job->is_repeated = preflight_is_waiting();
     preflight_enter(NULL);
     server_enable_filter(server, &control_filter, false);
@@ -200,21 +218,20 @@ void control_client_closed(struct server *server, uint64_t client_id)
     pthread_mutex_unlock(&control_lock);
 }
 
-static bool is_same_change(const struct control_change *a, const struct control_change *b)
+/* A postponed command may be refused when it runs again, for example by a new ACL rule. A later
+ * command must not get its result. */
+static bool forget_earlier_change(struct call *call, bool again)
 {
-    bool is_same = a->apply == b->apply && a->n_pairs == b->n_pairs;
-
-    for (size_t i = 0; is_same && i < a->n_pairs; i++)
-        is_same = slice_equal(a->pairs[i].name, b->pairs[i].name) &&
-                  slice_equal(a->pairs[i].value, b->pairs[i].value);
-    return is_same;
+    if (!again) control_client_closed(server_of(call), call->session->id);
+    return true;
 }
+
+const struct command_filter control_new_commands = {FILTER_ADMINISTRATIVE,
+                                                    .before = forget_earlier_change};
 
 enum progress { NOT_BEGUN, RUNNING, ENDED };
 
-/* An earlier change of the client remains if its command was refused when it ran again. */
-static enum progress take_result(struct call *call, const struct control_change *change,
-                                 struct control_result *ret)
+static enum progress take_result(struct call *call, struct control_result *ret)
 {
     struct control_queue *queue = &admin_of(server_of(call))->control;
     enum progress progress = NOT_BEGUN;
@@ -222,7 +239,7 @@ static enum progress take_result(struct call *call, const struct control_change 
     pthread_mutex_lock(&control_lock);
     struct client_change *c = find_change(queue, call->session->id);
 
-    if (c != NULL && is_same_change(&c->change, change)) progress = c->is_done ? ENDED : RUNNING;
+    if (c != NULL) progress = c->is_done ? ENDED : RUNNING;
     if (progress == ENDED) *ret = c->result;
     /* The lock orders the postponement before the wake-up. */
     if (progress == RUNNING && !requests_postpone(call)) progress = NOT_BEGUN;
@@ -286,7 +303,7 @@ static bool postpone_change(struct call *call, const struct control_change *chan
 
 bool control_run(struct call *call, const struct control_change *change, struct control_result *ret)
 {
-    enum progress progress = requests_may_defer(call) ? take_result(call, change, ret) : NOT_BEGUN;
+    enum progress progress = requests_may_defer(call) ? take_result(call, ret) : NOT_BEGUN;
 
     if (progress != NOT_BEGUN) return progress == ENDED;
     if (!change->is_node_wide) {

@@ -27,15 +27,17 @@ struct control_queue {
     STAILQ_HEAD(control_jobs, control_job) jobs;
     LIST_HEAD(client_changes, client_change) changes;
     uint32_t n_changes;
-    bool is_open;
+    bool is_open, is_running;
 };
 
 /* These are hooks of the module. The filter holds the commands that need the lock of the
- * configuration while a job has it, because a plugin's init() or fini() may take seconds. */
+ * configuration while a job has it, because a plugin's init() or fini() may take seconds.
+ * control_tick() accepts the new clients during that time. */
 int control_open(struct server *server, struct error *error);
 void control_close(struct server *server);
 void control_client_closed(struct server *server, uint64_t client_id);
-extern const struct command_filter control_filter;
+void control_tick(struct server *server);
+extern const struct command_filter control_filter, control_new_commands;
 
 /* control_submit() queues a job, which the caller owns. It returns false if the node is stopping.
  * [any-thread] */

@@ -29,6 +29,12 @@ static void admin_detach(struct server *server)
     reload_close_signal(server);
 }
 
+static void admin_tick(struct server *server, uint64_t every_ms)
+{
+    pause_tick(server, every_ms);
+    control_tick(server);
+}
+
 /* Each function ignores a question in the format of another. */
 static void admin_surveyed(struct server *server, struct loom_slice question, struct text *answer)
 {
@@ -51,9 +57,9 @@ const struct module admin_module = {
              [MODULE_DETACH] = admin_detach,
              [MODULE_CLOSE] = launcher_remove_pid},
     .reload = unused_settings_log,
-    .tick = pause_tick,
+    .tick = admin_tick,
     .client_closed = control_client_closed,
-    .filters = {&pause_filter, &admin_socket_filter, &control_filter},
+    .filters = {&pause_filter, &admin_socket_filter, &control_filter, &control_new_commands},
     .surveyed = admin_surveyed,
     .statistics =
         (const struct statistics_source[]){{STATISTICS_MODULES, .report = admin_report_modules},

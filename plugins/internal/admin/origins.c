@@ -11,6 +11,7 @@
 #include "plugins/internal/common/reply_helpers.h"
 #include "plugins/internal/common/reply_texts.h"
 
+#define ORIGINS_BUSY "a change of its settings is in progress"
 #define ORIGINS_FORMAT "\4" /* It must differ from CLIENTS_FORMAT and APPLY_FORMAT. */
 #define ORIGIN_COLUMNS 9u
 
@@ -91,8 +92,11 @@ void origins_surveyed(struct server *server, struct loom_slice question, struct 
     struct error ignored;
 
     if (!slice_equal_text(question, ORIGINS_FORMAT)) return;
+    if (!config_lock_briefly(config)) {
+        text_add(answer, ORIGINS_BUSY);
+        return;
+    }
     text_add(answer, ORIGINS_FORMAT);
-    config_lock(config);
     /* A file that cannot be parsed has no pending values. A reload reports its error. */
     if (config_file(config) != NULL && ini_load(config_file(config), NULL, &file, &ignored) != 0)
         file = (struct ini){0};
@@ -126,6 +130,7 @@ static void reply_origins(struct call *call, const struct survey *survey)
         struct loom_slice rows = a->bytes;
         const char *failure = a->failure;
 
+        if (failure == NULL && slice_equal_text(rows, ORIGINS_BUSY)) failure = ORIGINS_BUSY;
         if (failure == NULL && !slice_take(&rows, ORIGINS_FORMAT)) failure = "unsupported";
         reply_map(call->reply, 3);
         reply_pair_text(call->reply, "node",

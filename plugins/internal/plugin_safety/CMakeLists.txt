@@ -1,2 +1,2 @@
-# This plugin precedes pools, so that the policy of a database is substituted before it starts.
+# This plugin precedes those that load data, so that it counts a start before a policy sees a key.
 loom_internal_plugin(ORDER 101 ABOUT "Pre-flight checks of plugins, and crash reports." REQUIRED)

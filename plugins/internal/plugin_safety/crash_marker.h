@@ -8,7 +8,8 @@
 #include "core/plugin/registry.h"
 
 /* crash_marker_check() returns LOOM_E_CONFIG if the build has a marker, and otherwise 0. `error`
- * may be NULL. It asks the disk only for a third-party policy. [any-thread] */
+ * may be NULL. It asks the disk only for a third-party policy. It needs the lock of the
+ * configuration. */
 int crash_marker_check(const struct plugin *plugin, struct error *error);
 
 /* substitute_policy() returns a bundled policy that protects the same keys as `policy`. */

@@ -34,6 +34,7 @@ static struct {
     sigjmp_buf step_failed;
     int number;
     const siginfo_t *info; /* It is NULL after exit(). */
+    mcontext_t *registers;
     void *frames[REPORT_FRAMES_MAX], *first_frame;
     const struct plugin *plugin;
     char where[ATTRIBUTION_TEXT_BYTES];
@@ -46,6 +47,22 @@ static bool is_from_outside(void)
 }
 
 /* ---- the steps of the report ----------------------------------------------------------------- */
+
+/* The unwinder cannot start at the target of a call through an invalid pointer, so this step undoes
+ * that call. The handler restores the registers. */
+static void undo_invalid_call(void)
+{
+    mcontext_t *r = crash.registers;
+
+    if (r == NULL || crash.number != SIGSEGV || crash.info->si_code <= 0) return;
+#if defined(__x86_64__)
+    if ((uintptr_t)r->gregs[REG_RIP] != (uintptr_t)crash.info->si_addr) return;
+    r->gregs[REG_RIP] = *(const greg_t *)r->gregs[REG_RSP];
+    r->gregs[REG_RSP] += sizeof(greg_t);
+#elif defined(__aarch64__)
+    if (r->pc == (uintptr_t)crash.info->si_addr) r->pc = r->regs[30];
+#endif
+}
 
 static void collect_frames(void) { backtrace(crash.frames, REPORT_FRAMES_MAX); }
 static void find_crashed_plugin(void) { crash.plugin = attribution_find(crash.where); }
@@ -115,8 +132,9 @@ static void report_frames(void)
 /* A damaged stack or heap can make a step fault too. The handler then jumps to the next step. */
 static void write_report(void)
 {
-    static void (*const steps[])(void) = {collect_frames, find_crashed_plugin, report_cause,
-                                          blame_policies, report_builds,       report_frames};
+    static void (*const steps[])(void) = {undo_invalid_call, collect_frames, find_crashed_plugin,
+                                          report_cause,      blame_policies, report_builds,
+                                          report_frames};
     static volatile size_t n_begun;
 
     signal(SIGALRM, SIG_DFL);
@@ -148,12 +166,15 @@ static void restore_actions(void)
 
 static void on_fatal_signal(int number, siginfo_t *info, void *context)
 {
-    (void)context;
+    const mcontext_t registers = ((ucontext_t *)context)->uc_mcontext;
+
     begin_report();
+    crash.registers = &((ucontext_t *)context)->uc_mcontext;
     crash.number = number;
     crash.info = info;
     crash.first_frame = __builtin_return_address(0);
     write_report();
+    *crash.registers = registers;
     restore_actions();
     /* A fault repeats after the return, so a core dump or a sanitizer sees the true place. */
     if (info->si_code > 0 &&
@@ -173,7 +194,7 @@ static void on_process_exit(void)
 
 void crash_report_install(void)
 {
-    static char main_stack[64u << 10]; /* Other threads get theirs from the watchdog. */
+    static char main_stack[SIGNAL_STACK_BYTES]; /* threads.c has those of the others. */
     static bool is_installed;
     const struct sigaction action = {.sa_sigaction = on_fatal_signal,
                                      .sa_flags = SA_SIGINFO | SA_ONSTACK | SA_NODEFER};

@@ -65,7 +65,9 @@ static int safety_prepare(struct config *config, char *const *environment, struc
                                          .finish_copy = copy_finish,
                                          .foresee = preflight_foresee,
                                          .check_plugin = preflight_check_plugin,
-                                         .blame = crash_marker_blame};
+                                         .substitute = crash_marker_substitute,
+                                         .blame = crash_marker_blame,
+                                         .create_thread = threads_create};
     crash_report_install();
     return 0;
 }
@@ -74,7 +76,8 @@ const struct module plugin_safety_module = {
     .name = "plugin_safety",
     .options = &(const struct config_table){.defs = (const struct config_def[]){{0}},
                                             .prepare = safety_prepare,
-                                            .check_sections = crash_marker_open},
+                                            .loaded = crash_marker_open},
     .services = (const struct service[]){{SERVICE_CHECKS, safety_checks}, {0}},
+    .start = {[MODULE_LOAD] = crash_marker_begin_start, [MODULE_SERVE] = crash_marker_end_start},
     .stop = {[MODULE_CLOSE] = crash_marker_close},
 };

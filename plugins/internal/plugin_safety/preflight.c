@@ -1,6 +1,7 @@
 /* This file runs the pre-flight checks in child processes (see preflight.h). */
 #include "plugins/internal/plugin_safety/preflight.h"
 
+#include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -37,6 +38,9 @@ struct preflight_check {
 };
 
 static thread_local struct preflight *attempt;
+static thread_local bool has_suspect;
+/* This is the failure of a check that no setter would ask for. Its code is 0 if there is none. */
+static thread_local struct error foreseen;
 
 /* ---- the child process ----------------------------------------------------------------------- */
 
@@ -180,6 +184,8 @@ void preflight_free(struct preflight *checks)
 {
     while (checks->n > 0) free_check(checks->all[--checks->n]);
     checks->n_done = 0;
+    if (has_suspect) crash_marker_suspect(0);
+    has_suspect = false;
     attempt = NULL;
 }
 
@@ -241,10 +247,46 @@ static int get_result(struct preflight_check *c, bool may_wait, struct error *er
     return rc;
 }
 
+static int let_run(uint64_t content_hash)
+{
+    has_suspect |= attempt != NULL;
+    if (attempt != NULL) crash_marker_suspect(content_hash);
+    return 0;
+}
+
 /* At startup, a file is not checked, because the node has nothing to lose yet. */
 int preflight_check_file(const char *path, uint64_t content_hash, struct error *error)
 {
-    return attempt != NULL ? get_result(new_check(NULL, NULL, path, content_hash), true, error) : 0;
+    if (attempt == NULL) return 0;
+    int rc = crash_marker_check_build(content_hash, strrchr(path, '/') + 1, error);
+
+    if (rc == 0) rc = get_result(new_check(NULL, NULL, path, content_hash), true, error);
+    return rc != 0 ? rc : let_run(content_hash);
+}
+
+/* file_of_build() prefers the plugin's own file, because a copy finds nothing through $ORIGIN. */
+static const char *file_of_build(const struct plugin *plugin)
+{
+    Dl_info copy;
+    bool is_current = access(plugin->file, F_OK) == 0 && !registry_is_outdated(plugin);
+
+    return is_current || dladdr(plugin->name, &copy) == 0 ? plugin->file : copy.dli_fname;
+}
+
+/* The node's message for an invalid option names its place. But validate_options() may run in the
+ * node only if the process of the check has survived it. */
+static int explain_failure(const struct config *config, const struct plugin *plugin,
+                           struct error *error)
+{
+    struct error own;
+
+    if (error == NULL) return LOOM_E_CONFIG;
+    if (error->code == LOOM_E_CONFIG && strstr(error->text, "starts, and frees") != NULL &&
+        strstr(error->text, "cannot load") == NULL && strstr(error->text, "killed by") == NULL &&
+        strstr(error->text, "timed out") == NULL && strstr(error->text, "exited") == NULL &&
+        config_check_plugin(config, plugin, &own) != 0)
+        *error = own;
+    return error->code;
 }
 
 /* A cluster tries a policy several times before it applies it, so its success is remembered. The
@@ -259,7 +301,8 @@ static int check_with_options(const struct config *config, const struct plugin *
     if (crash_marker_check_name(plugin, error) != 0 || crash_marker_check(plugin, error) != 0)
         return LOOM_E_CONFIG;
     if (!config_uses(config, plugin) && libraries_check(plugin, error) != 0) return LOOM_E_CONFIG;
-    struct preflight_check *c = new_check(config, plugin, plugin->file, plugin->content_hash);
+    struct preflight_check *c =
+        new_check(config, plugin, file_of_build(plugin), plugin->content_hash);
     uint64_t digest = c != NULL ? c->digest : 0;
 
     for (size_t i = 0; c != NULL && i < PASSED_MAX; i++) {
@@ -276,23 +319,54 @@ static int check_with_options(const struct config *config, const struct plugin *
 int preflight_check_plugin(const struct config *config, const struct plugin *plugin,
                            struct error *error)
 {
-    return check_with_options(config, plugin, false, error);
+    if (check_with_options(config, plugin, false, error) != 0)
+        return explain_failure(config, plugin, error);
+    return plugin->kind == PLUGIN_EVICTION ? let_run(plugin->content_hash) : 0;
+}
+
+static bool is_simulated(const struct config *config, const struct plugin *plugin)
+{
+    const struct config_key *listed = config_find(config, "advisor.policies");
+
+    return plugin->kind == PLUGIN_EVICTION && listed != NULL &&
+           option_lists_word(listed->text, plugin->name);
+}
+
+/* The advisor starts its policies again after the change of any option, and has no setter. */
+static void foresee_option(const struct config *config, const struct config_key *key)
+{
+    const struct plugin *plugin = key->plugin;
+    struct error error;
+
+    if (is_simulated(config, plugin) && crash_marker_check(plugin, NULL) == 0) {
+        if (check_with_options(config, plugin, true, &error) == LOOM_E_CONFIG) foreseen = error;
+    } else if (config_uses(config, plugin) && plugin_can_swap(plugin) &&
+               !(key->def.option.flags & LOOM_OPTION_LIVE)) {
+        check_with_options(config, plugin, true, &error);
+    }
+}
+
+static int end_foresight(struct error *error)
+{
+    const struct error failure = foreseen;
+
+    foreseen.code = 0;
+    if (preflight_is_waiting()) return refuse_for_now(error);
+    return failure.code != 0 ? error_set(error, failure.code, "%s", failure.text) : 0;
 }
 
 /* A plugin that cannot be loaded, or that fails its check, is reported by its setter. */
 int preflight_foresee(struct config *config, const struct config_key *key, struct error *error)
 {
-    if (key == NULL) return preflight_is_waiting() ? refuse_for_now(error) : 0;
+    if (key == NULL) return end_foresight(error);
     if (attempt == NULL) return 0;
     enum plugin_kind kind = config_kind_selected(key);
-    const struct plugin *plugin = key->plugin;
+    const struct plugin *plugin;
     const char *names = key->text;
     char word[CONFIG_NAME_MAX];
     struct error ignored;
 
-    if (plugin != NULL && config_uses(config, plugin) && plugin_can_swap(plugin) &&
-        !(key->def.option.flags & LOOM_OPTION_LIVE))
-        check_with_options(config, plugin, true, &ignored);
+    if (key->plugin != NULL) foresee_option(config, key);
     while (kind != PLUGIN_KINDS && option_next_word(&names, word, sizeof word)) {
         const char *name = kind == PLUGIN_EVICTION ? config_policy_plugin(word) : word;
 

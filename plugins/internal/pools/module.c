@@ -38,9 +38,8 @@ static int choose_policy(struct config *config, uint32_t db, bool is_running,
         ret->settings =
             config_settings(config, PLUGIN_EVICTION, ret->plugin->name, &ret->n_settings);
     if (rc != 0 || config_uses(config, ret->plugin)) return rc;
-    rc = plugin_check(ret->plugin, ret->settings, ret->n_settings, error);
-    if (rc == 0 && is_running) rc = SAFETY_CALL(check_plugin, config, ret->plugin, error);
-    return rc;
+    if (is_running) rc = SAFETY_CALL(check_plugin, config, ret->plugin, error);
+    return rc != 0 ? rc : plugin_check(ret->plugin, ret->settings, ret->n_settings, error);
 }
 
 static int choose_policies(struct config *config, bool is_running,

@@ -34,7 +34,7 @@ def durable(scene, **options):
 
 
 @pytest.mark.parametrize("how, cause", [("overflow", "SIGSEGV"), ("thread", "SIGSEGV"), ("jump", "killed by SIG"),
-                                        ("exit", "exit() was called")])
+                                        ("c11", "SIGSEGV"), ("null", "(life.so+0x"), ("exit", "exit() was called")])
 def test_a_crash_logs_the_stack_the_version_and_the_builds(scene, how, cause):
     file = install_life(scene.directory)
     node = scene.node(plugins__load=file, eviction__policy="life", server__requirepass="hidden-secret", **NO_CORE)
@@ -44,7 +44,7 @@ def test_a_crash_logs_the_stack_the_version_and_the_builds(scene, how, cause):
     assert cause in report and "version: LoomCache " in report and "frame 0: " in report, report
     assert re.search(rf"loaded build: eviction.life version build-1, hash \w{{16}}, from {file}", report), report
     assert "hidden" not in report and "poison" not in report and b"poison:j"[::-1].hex() not in report
-    if how in ("overflow", "thread"):
+    if how in ("overflow", "thread", "c11"):
         offset = re.search(rf"frame 2: {file}\+(\w+)", report)[1]
         assert "overflow_stack" in subprocess.check_output(["addr2line", "-fe", file, offset], text=True)
 
@@ -78,6 +78,41 @@ def test_a_policy_that_fails_on_the_stored_keys_does_so_once(scene, how, policy,
     install_life(scene.directory, "2")
     assert ask(node, "PLUGIN", "SWAP", "eviction", policy) == "OK" and node.info()["eviction_policy"] == policy
     assert "policy_crashed" not in str(doctor.findings(node))
+
+
+@pytest.mark.needs_wal
+def test_a_policy_that_ends_two_starts_without_a_trace_is_replaced(scene):
+    install_life(scene.directory)
+    for _ in range(3):  # A kill after the start does not count.
+        durable(scene, eviction__policy="life").kill()
+    node = durable(scene)
+    assert ask(node, "SET", "poison:vanish", "v") == "OK"
+    node.stop()
+    for _ in range(2):
+        assert durable(scene, eviction__policy="life", wait=False).ended() == 1
+    doctor.finding(durable(scene, eviction__policy="life"), "policy_crashed", "lru instead of life")
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+def test_a_policy_that_hangs_in_its_init_does_so_once(scene):
+    install_life(scene.directory)
+    options = {"eviction__policy": "life", "eviction_DOT_life__gate": scene.file("gate", ""), "plugins__watchdog": "1s"}
+    durable(scene).stop()
+    assert durable(scene, **options, wait=False).ended(60) == 4
+    assert durable(scene, **options).info()["eviction_policy"] == "lru"
+
+
+@pytest.mark.parametrize("use", ["eviction__policy", "advisor__policies", None])
+def test_an_option_that_crashes_the_running_build_is_refused(scene, use):
+    node = scene.node(plugins__load=install_life(scene.directory), **({use: "life"} if use else {}),
+                      env={"TMPDIR": str(scene.directory)})
+    words = ("PLUGIN", "SWAP", "eviction", "life", "gate")
+    if use:
+        words = ("CONFIG", "SET", "eviction.life.gate")
+        install_life(scene.directory, "2")
+    assert re.search("pre-flight check failed.*SIGABRT", ask(node, *words, "poison"))
+    assert ask(node, *words, "harmless") == "OK"
 
 
 @pytest.mark.needs_wal

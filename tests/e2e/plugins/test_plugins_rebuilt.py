@@ -124,6 +124,19 @@ def test_options_and_databases_follow_the_build(scene):
     assert "option_b = 7" in author.ini.read_text() and "option_a" not in author.ini.read_text()
 
 
+@pytest.mark.needs_wal
+def test_a_reset_reaches_an_option_that_the_present_build_lacks(scene):
+    author = Author(scene, **scene.lone_member())
+    assert author.ask("CONFIG", "SET", "eviction.mine.option_a", 5) == "OK"
+    author.build("2", option="option_b")
+    assert author.ask("PLUGIN", "SWAP", "eviction", "mine") == "OK"
+    assert author.ask("CONFIG", "SET", "eviction.mine.option_b", 6) == "OK"
+    assert author.ask("CONFIG", "RESET", "eviction.mine.option_a", "eviction.mine.option_b") == "OK"
+    author.build("3")
+    assert author.ask("PLUGIN", "SWAP", "eviction", "mine") == "OK"
+    author.runs("eviction", "3")
+
+
 def test_the_number_of_builds_is_limited(scene):
     file, code = scene.directory / "other.so", fixture("v1.0_random").read_bytes()
     author, replies = Author(scene), []

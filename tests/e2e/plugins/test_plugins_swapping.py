@@ -77,6 +77,7 @@ def test_a_slow_fini_delays_only_the_commands_on_settings(scene):
         wire.send(command("CONFIG", "SET", "exporter.plugins", "prometheus"))
         until(gate.read_text, "fini() to wait")
         operator.send(command("CONFIG", "GET", "exporter.plugins"))
+        assert node.info()["connected_clients"] == 4, "a new client is served"
         n_ticks = other.info()["server_time_usec"] // 200_000  # The postponed commands are retried at each tick.
         until(lambda: other.ask("HELLO") and other.info()["server_time_usec"] // 200_000 > n_ticks + 1, "two ticks")
         gate.unlink()
@@ -100,6 +101,20 @@ def test_a_waiting_swap_outlives_its_client_but_not_the_node(scene):
     assert node.ended() == 0
 
 
+def test_a_refused_command_leaves_no_result_for_the_next(scene):
+    node = scene.node(plugins__load=install_life(scene.directory))
+    swap = "PLUGIN", "SWAP", "eviction", "life", "gate", (gate := scene.file("gate", ""))
+    with node.wire() as wire, node.wire() as admin:
+        assert admin.ask("ACL", "SETUSER", "u", "on", "nopass", "+@all") == wire.ask("AUTH", "u", "") == "OK"
+        wire.send(command(*swap))
+        until(gate.read_text, "the check to wait")
+        assert admin.ask("ACL", "SETUSER", "u", "-plugin") == "OK" and "NOPERM" in wire.reply()
+        gate.unlink()
+        node.wait_log("eviction policy changed: now life")
+        assert admin.ask("PLUGIN", "SWAP", "eviction", "lru") == admin.ask("ACL", "SETUSER", "u", "+plugin") == "OK"
+        assert wire.ask(*swap) == "OK" and node.info()["eviction_policy"] == "life"
+
+
 def test_a_new_build_in_cpp_runs_its_own_code_and_finds_its_library(scene):
     def compile_to(name, *words):
         subprocess.run(["c++", "-shared", "-fPIC", "-o", name, *words], cwd=scene.directory, check=True)
@@ -113,8 +128,11 @@ def test_a_new_build_in_cpp_runs_its_own_code_and_finds_its_library(scene):
         with node.wire() as wire:
             assert wire.ask("PLUGIN", "SWAP", "exporter", "mine") == "OK"
     assert re.findall("code of build (.)", node.log()) == ["1", "2"]
+    old = (scene.directory / "libfar.so").rename(scene.directory / "libfar.so.1")
     compile_to("libfar.so", scene.file("far.cpp", "int far() { return 1; }"))
     with node.wire() as wire:
+        assert re.search("restart needed.*libfar.so", wire.ask("PLUGIN", "SWAP", "exporter", "mine"))
+        old.unlink()
         assert re.search("restart needed.*libfar.so", wire.ask("PLUGIN", "SWAP", "exporter", "mine"))
 
 

@@ -458,12 +458,29 @@ int settings_validate(void *settings, struct loom_slice record, const char *clie
     int rc = find_plan(s, next.list, local_for(s, record), ONLY_TRY, &plan, error);
 
     SETTINGS_EACH (missing, text_bytes(&plan.unapplied))
-        if (rc == 0 &&
-            (missing.version == next.version ||
-             !strcmp(setting_find(text_bytes(&s->unapplied), missing.name).value, SETTING_DEFAULT)))
+        if (rc == 0 && (missing.version == next.version ||
+                        (*missing.file_value != '\0' &&
+                         !strcmp(setting_find(text_bytes(&s->unapplied), missing.name).value,
+                                 SETTING_DEFAULT))))
             rc = error_set(error, LOOM_E_CONFIG, "%s: %s", missing.name, missing.value);
     plan_free(&plan);
     return rc == 0 && *client != '\0' ? admit_change(s, &next, client, error) : rc;
+}
+
+/* A build that lacks an option keeps its value for a return of the previous build. That value must
+ * end with the setting, as it does on a member that has restarted. This needs the lock. */
+static void forget_hidden_options(struct config *config, const struct plan_of_values *plan)
+{
+    char name[CONFIG_NAME_MAX];
+    struct config_key *key;
+
+    for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++) {
+        if (key->plugin == NULL || *key->name != '\0' || !config_needs_agreement(config, key))
+            continue;
+        snprintf(name, sizeof name, "%.60s.%.47s", key->plugin->section, key->def.option.key);
+        if (setting_find(text_bytes(&plan->values), name).version == 0)
+            key->origin = CONFIG_FROM_DEFAULT;
+    }
 }
 
 /* note_plan() logs the changes, and records their origin. */
@@ -472,6 +489,7 @@ static void note_plan(struct settings *s, const struct plan_of_values *plan)
     struct config *config = s->server->config;
 
     config_lock(config);
+    forget_hidden_options(config, plan);
     SETTINGS_EACH (next, text_bytes(&plan->values)) {
         struct config_key *key = config_find(config, next.name);
 
