@@ -22,6 +22,8 @@ extern struct safety_hooks {
     int (*foresee)(struct config *config, const struct config_key *key, struct error *error);
     /* check_plugin() returns the result of the pre-flight check with the configured options. */
     int (*check_plugin)(const struct config *config, const struct plugin *, struct error *error);
+    /* check_marker() fails for the build of a policy that has crashed the node before. */
+    int (*check_marker)(const struct plugin *plugin, struct error *error);
     /* substitute() replaces the policies that have crashed, before any of them runs. [init] */
     int (*substitute)(struct config *config, struct error *error);
     /* blame() receives the plugin for which the watchdog ends the process, or NULL. [any-thread] */

@@ -1,2 +1,2 @@
 loom_internal_plugin(ORDER 225 ABOUT "Estimates the miss ratios of other policies and limits."
-    NEEDS plugin_safety SETTINGS advisor LIBS PkgConfig::JANSSON m)
+    SETTINGS advisor LIBS PkgConfig::JANSSON m)

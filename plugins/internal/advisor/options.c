@@ -7,7 +7,6 @@
 #include "core/plugin/builds.h"
 #include "core/plugin/safety.h"
 #include "core/server/server.h"
-#include "plugins/internal/plugin_safety/crash_marker.h"
 
 /* A word of advisor.policies fits here, or is too long to be the name of a plugin. */
 #define WORD_BYTES (OPTION_KEY_MAX + 16)
@@ -47,8 +46,9 @@ static int check_one_listed(struct config *config, const char *name, struct erro
                          "cannot simulate policy %s: it never evicts. Remove it from the list",
                          name);
     /* A policy that has crashed is only left out, so that it cannot keep the node from starting. */
-    return crash_marker_check(plugin, NULL) != 0 ? 0
-                                                 : SAFETY_CALL(check_plugin, config, plugin, error);
+    return SAFETY_CALL(check_marker, plugin, NULL) != 0
+               ? 0
+               : SAFETY_CALL(check_plugin, config, plugin, error);
 }
 
 int advisor_check_listed(struct server *server, struct error *error)
@@ -85,7 +85,7 @@ int advisor_load_candidates(struct config *config, struct candidates *ret, struc
         const struct option_setting *settings = config_settings(config, PLUGIN_EVICTION, name, &n);
 
         /* The file may hold a newer build by now, which has not been checked. */
-        if (crash_marker_check(loaded, error) != 0 ||
+        if (SAFETY_CALL(check_marker, loaded, error) != 0 ||
             (loaded != NULL && registry_share(ret->registry, loaded, error) != 0) ||
             candidates_add(ret, name, settings, n, error) != 0)
             LOG_INFO("advisor", "policy not simulated: %s", error->text);

@@ -160,7 +160,9 @@ static void mark_same_build(void *content_hash, const struct plugin *plugin)
 void crash_marker_blame(const struct plugin *plugin)
 {
     if (plugin_is_third_party(plugin)) {
-        attribution_each(NULL, mark_same_build, &(uint64_t){plugin->content_hash});
+        uint64_t content_hash = plugin->content_hash;
+
+        attribution_each(NULL, mark_same_build, &content_hash);
     } else if (running != NULL) {
         write_marker(LOAD_RELAXED(suspect_hash));
         write_marker(hash_of_policy(running->eviction_plugin));

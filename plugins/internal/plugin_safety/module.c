@@ -65,6 +65,7 @@ static int safety_prepare(struct config *config, char *const *environment, struc
                                          .finish_copy = copy_finish,
                                          .foresee = preflight_foresee,
                                          .check_plugin = preflight_check_plugin,
+                                         .check_marker = crash_marker_check,
                                          .substitute = crash_marker_substitute,
                                          .blame = crash_marker_blame,
                                          .create_thread = threads_create};
