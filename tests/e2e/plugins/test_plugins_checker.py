@@ -59,13 +59,16 @@ def test_types_that_lose_data():
     assert "SKIP" not in correct and "except for commands that are not deterministic: history.add" in nondeterministic
 
 
-@pytest.mark.slow
+def test_a_policy_that_breaks_under_a_large_limit():
+    expect("faulty_eviction", {"narrow_limit": "SIGABRT with a large limit"})
+
+
+@pytest.mark.long
 @pytest.mark.timeout(300)
 def test_policies_that_break_when_they_grow():
     correct, *_ = expect("faulty_eviction", {
         "none": None, "narrow_count": "evict() returned no victim", "narrow_reference": "the policy does not hold",
     }, "--steps", "200000")
-    expect("faulty_eviction", {"narrow_limit": "SIGABRT with a large limit"})
     expect("faulty_eviction", {"scan": "too slow as it grows"}, "--steps", "700000")
     assert "handles a million entries # SKIP not checked: --steps allowed only 110000 entries" in correct
 
