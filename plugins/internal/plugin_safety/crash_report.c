@@ -139,7 +139,7 @@ static void write_report(void)
 
     signal(SIGALRM, SIG_DFL);
     alarm(REPORT_TIMEOUT_S);
-    sigsetjmp(crash.step_failed, true);
+    sigsetjmp(crash.step_failed, 1);
     while (n_begun < sizeof steps / sizeof *steps) steps[n_begun++]();
     alarm(0);
 }

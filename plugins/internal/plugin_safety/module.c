@@ -4,6 +4,7 @@
 
 #include "core/plugin/attribution.h"
 #include "core/plugin/host.h"
+#include "plugins/internal/plugin_safety/crash_marker.h"
 #include "plugins/internal/plugin_safety/plugin_safety.h"
 
 /* ---- the builds of the members --------------------------------------------------------------- */
