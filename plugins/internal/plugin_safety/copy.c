@@ -117,6 +117,7 @@ static bool use_copy(int dir, const char *name, const char *contents, size_t byt
     if (at != MAP_FAILED) munmap(at, bytes);
     if (is_usable) futimens(fd, NULL);
     else close(fd);
+    /* cppcheck-suppress resourceLeak */
     return is_usable;
 }
 
