@@ -58,8 +58,14 @@ static bool is_in_image(const char *path)
 {
     struct statfs system;
 
-    return statfs(path, &system) == 0 && system.f_type == OVERLAYFS_SUPER_MAGIC &&
-           (system.f_flags & ST_RDONLY) && dlopen(path, RTLD_LAZY | RTLD_NOLOAD) == NULL;
+    if (statfs(path, &system) != 0 || system.f_type != OVERLAYFS_SUPER_MAGIC ||
+        !(system.f_flags & ST_RDONLY))
+        return false;
+    void *loaded = dlopen(path, RTLD_LAZY | RTLD_NOLOAD);
+
+    if (loaded == NULL) return true;
+    dlclose(loaded);
+    return false;
 }
 
 /* open_copies() returns the directory of the copies, or -1 if another user could replace it. */
