@@ -706,6 +706,7 @@ static __attribute__((noinline)) void run_administrative(struct executor *x, str
 static __attribute__((noinline)) bool is_unauthorized(struct executor *x, struct call *call,
                                                       struct prepared *prepared)
 {
+    if (call->session->begun == call->command) return false;
     enum execute_action action =
         x->hooks.authorize ? x->hooks.authorize(x->hooks.arg, call) : EXECUTE_NOW;
 

@@ -41,6 +41,8 @@ struct session {
     /* From this time of clock_monotonic_ns() onward, the session's commands are passed to
      * hooks.authorize. */
     uint64_t authorize_from_ns;
+    /* A postponed command that is taking effect, and so is not authorized again, or NULL. */
+    const struct command *begun;
     /* With CLIENT TRACKING: the id of the client that receives the invalidation messages, or 0 for
      * this client. */
     uint64_t redirect;

@@ -161,6 +161,7 @@ void suspend_release(struct conn_requests *t)
 {
     if (t->postponed) METRIC_ADD(t->conn->loop->stats.n_blocked, UINT64_MAX);
     t->postponed = t->conn->session.filtered = false;
+    t->conn->session.begun = NULL;
 }
 
 size_t requests_bytes(const struct conn *conn)

@@ -218,7 +218,7 @@ void control_client_closed(struct server *server, uint64_t client_id)
     pthread_mutex_unlock(&control_lock);
 }
 
-/* A postponed command may be refused when it runs again, for example by a new ACL rule. A later
+/* A postponed command may be refused when it runs again, for example during shutdown. A later
  * command must not get its result. */
 static bool forget_earlier_change(struct call *call, bool again)
 {
@@ -292,6 +292,7 @@ static bool postpone_change(struct call *call, const struct control_change *chan
         ret->rc = error_set(&ret->error, LOOM_E_NOMEM, "out of memory");
     if (ret->rc == 0) {
         c->client_id = call->session->id;
+        call->session->begun = call->command;
         LIST_INSERT_HEAD(&queue->changes, c, link);
         STORE_RELAXED(queue->n_changes, queue->n_changes + 1);
         submit_locked(queue, &c->job);

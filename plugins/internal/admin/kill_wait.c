@@ -79,7 +79,8 @@ enum kill_wait_state kill_wait_continue(struct call *call, uint64_t *ret_n_kille
                             requests_postpone(call);
 
         state = is_postponed ? KILL_WAIT_POSTPONED : KILL_WAIT_OVER;
-        if (!is_postponed) wait->caller_id = 0;
+        if (is_postponed) call->session->begun = call->command;
+        else wait->caller_id = 0;
         *ret_n_killed = wait->n_killed;
     }
     pthread_mutex_unlock(&lock);

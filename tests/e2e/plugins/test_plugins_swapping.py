@@ -101,18 +101,17 @@ def test_a_waiting_swap_outlives_its_client_but_not_the_node(scene):
     assert node.ended() == 0
 
 
-def test_a_refused_command_leaves_no_result_for_the_next(scene):
+def test_a_swap_that_has_begun_is_not_refused_by_a_new_rule(scene):
     node = scene.node(plugins__load=install_life(scene.directory))
-    swap = "PLUGIN", "SWAP", "eviction", "life", "gate", (gate := scene.file("gate", ""))
+    gate = scene.file("gate", "")
     with node.wire() as wire, node.wire() as admin:
         assert admin.ask("ACL", "SETUSER", "u", "on", "nopass", "+@all") == wire.ask("AUTH", "u", "") == "OK"
-        wire.send(command(*swap))
+        wire.send(command("PLUGIN", "SWAP", "eviction", "life", "gate", gate) +
+                  command("PLUGIN", "SWAP", "eviction", "lru"))
         until(gate.read_text, "the check to wait")
-        assert admin.ask("ACL", "SETUSER", "u", "-plugin") == "OK" and "NOPERM" in wire.reply()
+        assert admin.ask("ACL", "SETUSER", "u", "-plugin") == "OK"
         gate.unlink()
-        node.wait_log("eviction policy changed: now life")
-        assert admin.ask("PLUGIN", "SWAP", "eviction", "lru") == admin.ask("ACL", "SETUSER", "u", "+plugin") == "OK"
-        assert wire.ask(*swap) == "OK" and node.info()["eviction_policy"] == "life"
+        assert wire.reply() == "OK" and "NOPERM" in wire.reply() and node.info()["eviction_policy"] == "life"
 
 
 def test_a_new_build_in_cpp_runs_its_own_code_and_finds_its_library(scene):
