@@ -171,6 +171,7 @@ pub const LOOM_KIND_DISCOVERY: *const c_char =
 pub const LOOM_EXT_NODE: *const c_char =
     loom_text!("loom.node/1");
 pub const LOOM_HINT_LOCATIONS: u32 = 1;
+pub const LOOM_DISCOVERY_FIRST_REPORT_MS: u32 = 5000;
 pub const LOOM_ENTRY_VALUE_MASK: u32 = 16777215;
 pub const LOOM_ENTRY_FIELDS: u32 = 50331648;
 pub const LOOM_TOUCH_COUNT_MASK: u32 = 15;

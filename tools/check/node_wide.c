@@ -14,13 +14,14 @@
 #include "plugins/internal/common/stub_host.h"
 #include "tools/check/conformance.h"
 
-#define FIRST_REPORT_MS 5000u /* A node waits this long in a swap (DISCOVERY_SWAP_WAIT_MS). */
 #define WAITERS_MAX 256u
 #define POSTS_MAX 1024u
 #define PAGES_MAX 64u
 #define ROUNDS 20u
 #define ROUND_MS 25
 #define BLOCKED_MS 90u
+/* The chart's readiness probe fails after 7 s, and a swap calls both fini() and init(). */
+#define SETUP_BLOCKED_MS 3000u
 #define RUNS_MAX 4u
 #define SERIES 2000u
 #define PEER_TEXT_MAX 1024u
@@ -255,16 +256,17 @@ static void begin_callback(const char *where)
     loop.began_ns = clock_monotonic_ns() - conformance_runnable_ns();
 }
 
-static void end_callback(const char *where)
+static void end_callback(const char *where, uint64_t limit_ms)
 {
     uint64_t ended_ns = clock_monotonic_ns() - conformance_runnable_ns();
 
-    if (ended_ns > loop.began_ns + BLOCKED_MS * 1000000ull && count_waits() > loop.n_waits_before)
+    if (ended_ns > loop.began_ns + limit_ms * 1000000 && count_waits() > loop.n_waits_before)
         loop.blocked = where;
     conformance_activity(NULL);
 }
 
-#define CALLBACK(where, call) (begin_callback(where), (call), end_callback(where))
+#define CALLBACK(where, call) (begin_callback(where), (call), end_callback(where, BLOCKED_MS))
+#define SETUP(where, call) (begin_callback(where), (call), end_callback(where, SETUP_BLOCKED_MS))
 
 static void fire_due_timers(void)
 {
@@ -371,19 +373,39 @@ static int start_node_wide(const struct plugin_instance *instance)
 /* A node runs this check with its real options, so an exporter must have no occasion to push the
  * made-up metrics. An error from init() passes: the plugin may need a real node's environment, and
  * a node survives such an error. */
-static int try_survival(const struct subject *s, struct error *error)
+static int run_setup(const struct subject *s, const char **ret_blocked, struct error *error)
 {
     struct plugin_instance *instance;
+    int rc;
 
     if (open_node_wide(s, &instance, error) != 0) return error->code;
     loop.hides_metrics = true;
-    if (start_node_wide(instance) != 0) return 0;
+    SETUP("in init()", rc = start_node_wide(instance));
+    *ret_blocked = loop.blocked;
+    if (rc != 0) return 0;
     if (s->plugin->kind == PLUGIN_DISCOVERY) fire_timers(true);
     loop.hides_metrics = false;
     fetch_pages();
     loop.hides_metrics = true;
-    plugin_instance_stop(instance);
+    loop.blocked = NULL; /* The callbacks are judged by try_event_loop(). */
+    SETUP("in fini()", plugin_instance_stop(instance));
+    if (loop.blocked != NULL) *ret_blocked = loop.blocked;
     return 0;
+}
+
+/* A server that the plugin contacts may be slow once, so only a repeated delay counts. */
+static int try_survival(const struct subject *s, struct error *error)
+{
+    const char *blocked = NULL;
+
+    for (uint32_t i = 0; i < 2; i++) {
+        if (run_setup(s, &blocked, error) != 0) return error->code;
+        if (blocked == NULL) return 0;
+    }
+    return error_set(error, LOOM_E_STATE,
+                     "the plugin blocked the control thread for more than %u ms %s, so a node "
+                     "would fail its health probes: use a shorter timeout, or watch()",
+                     SETUP_BLOCKED_MS, blocked);
 }
 
 static int run_node_wide(const struct subject *s, struct error *error)
@@ -442,7 +464,7 @@ static void await_first_report(void)
 {
     const uint64_t began_ms = loop.now_ms, began_ns = clock_monotonic_ns();
 
-    while (!loop.has_reported && loop.now_ms - began_ms < FIRST_REPORT_MS) {
+    while (!loop.has_reported && loop.now_ms - began_ms < LOOM_DISCOVERY_FIRST_REPORT_MS) {
         conformance_progress();
         poll_watches();
         loop.now_ms = began_ms + (clock_monotonic_ns() - began_ns) / 1000000;
@@ -470,7 +492,7 @@ static int try_first_report(const struct subject *s, struct error *error)
         return error_set(error, LOOM_E_STATE,
                          "the plugin called neither set_peers() nor failed() within %u s of "
                          "init(), so a node would refuse to swap to it",
-                         FIRST_REPORT_MS / 1000);
+                         LOOM_DISCOVERY_FIRST_REPORT_MS / 1000);
     if (loop.first_report.code == 0) return 0;
     if (s->has_options)
         return error_set(error, LOOM_E_IO, "the first lookup failed with the given options: %s",

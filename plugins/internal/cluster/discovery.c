@@ -153,7 +153,7 @@ static void begin_swap(struct clustering *c, const struct plugin *plugin, uint32
     pthread_mutex_unlock(&c->failure_lock);
     c->discovery.candidate = plugin;
     c->discovery.candidate_digest = digest;
-    STORE_RELAXED(c->discovery.due_ms, clock_boot_ms() + DISCOVERY_SWAP_WAIT_MS);
+    STORE_RELAXED(c->discovery.due_ms, clock_boot_ms() + LOOM_DISCOVERY_FIRST_REPORT_MS);
 }
 
 /* end_swap() publishes the outcome of the swap in progress. `failure` is "" after a success. */

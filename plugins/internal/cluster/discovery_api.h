@@ -8,7 +8,6 @@
 
 #include "core/server/service.h"
 
-#define DISCOVERY_SWAP_WAIT_MS 5000u
 #define DISCOVERY_ZONE_BYTES 64
 
 struct discovery_swap_status {

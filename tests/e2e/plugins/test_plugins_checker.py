@@ -146,6 +146,12 @@ def test_exporters():
 
 
 @pytest.mark.slow
+def test_a_start_or_a_stop_that_would_fail_the_health_probes():
+    expect("faulty_node_wide", {"slow_init": "3000 ms in init()", "slow_fini": "3000 ms in fini()"}, "--quick",
+           "--only", "exporter.faulty")
+
+
+@pytest.mark.slow
 def test_a_hang_gets_a_verdict():
     expect("faulty_node_wide", {"constructor_hangs": "loads: timed out", "hangs_without_signals": "timed out"},
            "--timeout", "1", "--only", "discovery.faulty")

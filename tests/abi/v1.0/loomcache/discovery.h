@@ -121,12 +121,16 @@ struct loom_discovery_sink {
     /* --- 1.0 --- */
 };
 
+/* A swap fails unless the new plugin reports its peers within this time after init(). */
+#define LOOM_DISCOVERY_FIRST_REPORT_MS 5000u
+
 /* This is the function table of a discovery plugin. `self` is the instance (see LOOM_OPS_HEAD). */
 struct loom_discovery_ops {
     LOOM_OPS_HEAD;
 
     /* [init] init() starts the discovery. It may call the sink before it returns, or later from a
      * callback of the event loop (loop.h). `host` and `sink` are valid until fini() returns.
+     * Health probes wait for init() and fini(), so each must return within 3 s.
      * Returns: 0, or a negative LOOM_E_* code (see host->set_error()). fini() is not called after a
      * failure, so init() must undo its own work. */
     int (*init)(void *self, const struct loom_host *host, const struct loom_discovery_sink *sink);

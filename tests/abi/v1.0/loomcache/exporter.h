@@ -64,6 +64,7 @@ struct loom_exporter_ops {
 
     /* [init] init() starts the exporter, typically by registering an HTTP page or a timer. `host`
      * and `source` are valid until fini() returns.
+     * Health probes wait for init() and fini(), so each must return within 3 s.
      * Returns: 0, or a negative LOOM_E_* code (see host->set_error()). fini() is not called after a
      * failure, so init() must undo its own work. */
     int (*init)(void *self, const struct loom_host *host, const struct loom_metrics *source);
