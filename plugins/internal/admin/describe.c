@@ -120,7 +120,7 @@ int describe_plugin(FILE *out, enum describe_format format, const struct plugin 
         examples[i] = (struct option_setting){table[i].key, table[i].default_value, "default"};
     }
     /* The fini() of a third party's discovery plugin could deregister a running node. */
-    bool may_start = plugin->kind != PLUGIN_DISCOVERY || strcmp(plugin->vendor, "LoomCache") == 0;
+    bool may_start = plugin->kind != PLUGIN_DISCOVERY || plugin->content_hash == 0;
     int rc = may_start ? stub_host_open(plugin, examples, n, &instance, error) : LOOM_E_STATE;
 
     if (rc == LOOM_E_NOMEM) return rc;
