@@ -5,6 +5,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/plugin/slow.h"
 
 #define INDEX_BYTES 8u /* The store's index needs about this much for each entry. */
 /* A sampled value stands for 1 / rate values. A very large one would empty a miniature although the
@@ -79,7 +80,7 @@ static void track(struct miniature *m, struct ghost_entry *entry)
     m->tracked[m->n_tracked++] = (uint32_t)(entry - m->shared->table.entries);
     entry->head.policy.raw = 0;
     entry->head.touch = 0;
-    m->ops->inserted(m->instance->self, &entry->head, entry->hash);
+    SLOW_POLICY_CALL(m->ops->inserted(m->instance->self, &entry->head, entry->hash));
 }
 
 static void untrack(struct miniature *m, struct ghost_entry *entry, enum loom_removal why)
@@ -89,7 +90,7 @@ static void untrack(struct miniature *m, struct ghost_entry *entry, enum loom_re
 
     m->tracked[entry->position] = last;
     m->shared->table.entries[last].position = entry->position;
-    m->ops->removed(m->instance->self, &entry->head, entry->hash, why);
+    SLOW_POLICY_CALL(m->ops->removed(m->instance->self, &entry->head, entry->hash, why));
 }
 
 void miniature_remove(struct miniature *m, struct ghost_entry *entry, enum loom_removal why)
@@ -114,8 +115,9 @@ static bool is_valid_victim(const struct miniature *m, const loom_entry *e)
 /* take_victim() returns NULL if the policy has no victim or has been stopped. */
 static struct ghost_entry *take_victim(struct miniature *m, struct loom_evict_request *request)
 {
-    const loom_entry *e = m->ops->evict(m->instance->self, request);
+    const loom_entry *e;
 
+    SLOW_POLICY_CALL(e = m->ops->evict(m->instance->self, request));
     request->reject = request->reject && request->may_reject && e == NULL;
     if (e == NULL || is_valid_victim(m, e)) return ghost_of(e);
     LOG_WARN("advisor", "simulation stopped: policy %s returned an invalid eviction victim",
@@ -219,7 +221,7 @@ void miniature_set_size(struct miniature *m, struct ghost_entry *entry, uint32_t
     if (entry->charged_bytes == before) return;
     m->used_bytes = m->used_bytes - before + entry->charged_bytes;
     if (m->ops->size_changed != NULL && is_tracked(m, entry))
-        m->ops->size_changed(m->instance->self, &entry->head, before);
+        SLOW_POLICY_CALL(m->ops->size_changed(m->instance->self, &entry->head, before));
     if (entry->charged_bytes > before) enforce_limits(m);
 }
 
@@ -245,15 +247,16 @@ void miniature_touch(struct miniature *m, struct ghost_entry *entry)
     if ((e->touch & LOOM_TOUCH_COUNT_MASK) < max) e->touch++;
     if (kind == LOOM_TOUCH_TIMESTAMP) e->policy.mark.last_access = m->clock;
     else if (kind == LOOM_TOUCH_CALL && is_tracked(m, entry))
-        m->ops->accessed(m->instance->self, e, entry->hash);
+        SLOW_POLICY_CALL(m->ops->accessed(m->instance->self, e, entry->hash));
 }
 
 void miniature_miss(struct miniature *m, uint64_t hash, struct ghost_entry *inserted)
 {
     if (m->instance == NULL) return;
     if (inserted != NULL && m->ops->missed_late != NULL && is_tracked(m, inserted))
-        m->ops->missed_late(m->instance->self, &inserted->head, ghost_mix(hash));
-    else if (m->ops->missed != NULL) m->ops->missed(m->instance->self, ghost_mix(hash));
+        SLOW_POLICY_CALL(m->ops->missed_late(m->instance->self, &inserted->head, ghost_mix(hash)));
+    else if (m->ops->missed != NULL)
+        SLOW_POLICY_CALL(m->ops->missed(m->instance->self, ghost_mix(hash)));
 }
 
 /* ---- the policy and the limits --------------------------------------------------------------- */
@@ -265,14 +268,14 @@ void miniature_set_limits(struct miniature *m, uint64_t max_bytes, uint64_t max_
     m->env.capacity_bytes = max_bytes;
     m->env.capacity_items = max_items;
     if (m->instance != NULL && m->ops->capacity_changed != NULL)
-        m->ops->capacity_changed(m->instance->self);
+        SLOW_POLICY_CALL(m->ops->capacity_changed(m->instance->self));
     enforce_limits(m);
 }
 
 static void close_policy(struct miniature *m)
 {
     if (m->instance == NULL) return;
-    plugin_instance_stop(m->instance);
+    SLOW_POLICY_SETUP(plugin_instance_stop(m->instance));
     plugin_instance_destroy(m->instance);
     m->instance = NULL;
     m->used_bytes -= (uint64_t)m->policy_bytes;
@@ -343,8 +346,8 @@ static int open_policy(struct miniature *m, const struct store_policy *policy, s
                                     &instance, error);
 
     if (rc != 0) return rc;
-    if ((rc = m->ops->init(instance->self, &instance->host, &m->env)) != 0)
-        return plugin_instance_failed(instance, rc, error);
+    SLOW_POLICY_SETUP(rc = m->ops->init(instance->self, &instance->host, &m->env));
+    if (rc != 0) return plugin_instance_failed(instance, rc, error);
     m->instance = instance;
     return 0;
 }

@@ -168,6 +168,9 @@ void crash_marker_blame(const struct plugin *plugin)
         write_marker(hash_of_policy(running->eviction_plugin));
         for (size_t db = 0; db < CONFIG_DATABASES; db++)
             write_marker(hash_of_policy(running->database_policies[db]));
+        for (size_t i = 0; running->registry && i < registry_count(running->registry); i++)
+            if (plugin_is_simulated(running, registry_at(running->registry, i)))
+                write_marker(registry_at(running->registry, i)->content_hash);
     }
 }
 
@@ -225,16 +228,28 @@ void crash_marker_close(struct server *server)
     running = NULL;
 }
 
-/* On a member, the cluster's settings decide the policy, and report their own substitutes. */
-void crash_marker_diagnose(struct diagnosis *d)
+static void report_substitutions(struct diagnosis *d)
 {
-    struct config *config = d->server->config;
-
-    if (n_substitutions == 0 || config_is_clustered(config) || !config_lock_briefly(config)) return;
     for (const struct substitution *s = substitutions; s < substitutions + n_substitutions; s++)
         if (s->key->origin != CONFIG_FROM_CLIENT && strcmp(s->key->text, s->used) == 0 &&
             strcmp(s->key->loaded, s->wanted) == 0)
             d->report(d, FINDING_WARN, NULL, SUBSTITUTED, s->key->name, s->used, s->wanted,
                       s->why.text);
+}
+
+void crash_marker_diagnose(struct diagnosis *d)
+{
+    struct config *config = d->server->config;
+    struct error why;
+
+    if (*data_dir == '\0' || !config_lock_briefly(config)) return;
+    /* On a member, the cluster's settings decide the policy, and report their own substitutes. */
+    if (!config_is_clustered(config)) report_substitutions(d);
+    for (size_t i = 0; i < registry_count(config->registry); i++) {
+        const struct plugin *plugin = registry_at(config->registry, i);
+
+        if (plugin_is_simulated(config, plugin) && crash_marker_check(plugin, &why) != 0)
+            d->report(d, FINDING_WARN, NULL, "policy not simulated by the advisor: %s", why.text);
+    }
     config_unlock(config);
 }

@@ -12,6 +12,14 @@ static inline bool plugin_is_third_party(const struct plugin *plugin)
     return plugin != NULL && plugin->content_hash != 0;
 }
 
+static inline bool plugin_is_simulated(const struct config *config, const struct plugin *plugin)
+{
+    const struct config_key *listed = config_find(config, "advisor.policies");
+
+    return plugin->kind == PLUGIN_EVICTION && listed != NULL &&
+           option_lists_word(listed->text, plugin->name);
+}
+
 /* These functions implement the hooks of core/plugin/safety.h. */
 int preflight_check_file(const char *path, uint64_t content_hash, struct error *error);
 int preflight_foresee(struct config *config, const struct config_key *key, struct error *error);
@@ -39,7 +47,7 @@ void crash_marker_suspect(uint64_t content_hash);
 int crash_marker_check_build(uint64_t content_hash, const char *name, struct error *error);
 /* crash_marker_check_name() refuses a third-party policy that has the name of a substitute. */
 int crash_marker_check_name(const struct plugin *plugin, struct error *error);
-/* crash_marker_diagnose() is the doctor's check of the replaced policies. */
+/* crash_marker_diagnose() is the doctor's check of the policies that are replaced or left out. */
 void crash_marker_diagnose(struct diagnosis *d);
 
 #endif

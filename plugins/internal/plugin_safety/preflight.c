@@ -324,21 +324,13 @@ int preflight_check_plugin(const struct config *config, const struct plugin *plu
     return plugin->kind == PLUGIN_EVICTION ? let_run(plugin->content_hash) : 0;
 }
 
-static bool is_simulated(const struct config *config, const struct plugin *plugin)
-{
-    const struct config_key *listed = config_find(config, "advisor.policies");
-
-    return plugin->kind == PLUGIN_EVICTION && listed != NULL &&
-           option_lists_word(listed->text, plugin->name);
-}
-
 /* The advisor starts its policies again after the change of any option, and has no setter. */
 static void foresee_option(const struct config *config, const struct config_key *key)
 {
     const struct plugin *plugin = key->plugin;
     struct error error;
 
-    if (is_simulated(config, plugin) && crash_marker_check(plugin, NULL) == 0) {
+    if (plugin_is_simulated(config, plugin) && crash_marker_check(plugin, NULL) == 0) {
         if (check_with_options(config, plugin, true, &error) == LOOM_E_CONFIG) foreseen = error;
     } else if (config_uses(config, plugin) && plugin_can_swap(plugin) &&
                !(key->def.option.flags & LOOM_OPTION_LIVE)) {

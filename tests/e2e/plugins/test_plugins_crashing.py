@@ -23,7 +23,7 @@ def ask(node, *words):
 
 
 def poison(node, how, *before):
-    with node.wire() as wire, contextlib.suppress(Closed, OSError):
+    with contextlib.suppress(Closed, OSError), node.wire() as wire:
         for words in (*before, ("SET", f"poison:{how}", "hidden-value")):
             wire.ask(*words)
 
@@ -77,6 +77,8 @@ def test_a_policy_that_fails_on_the_stored_keys_does_so_once(scene, how, policy,
     assert "has crashed the node" in ask(node, "PLUGIN", "SWAP", "eviction", policy)
     install_life(scene.directory, "2")
     assert ask(node, "PLUGIN", "SWAP", "eviction", policy) == "OK" and node.info()["eviction_policy"] == policy
+    assert "policy replaced" not in doctor.report(node)
+    assert ask(node, "PLUGIN", "SWAP", "eviction", "life") == "OK"  # The advisor also needs the new build.
     assert "policy_crashed" not in str(doctor.findings(node))
 
 
@@ -101,6 +103,19 @@ def test_a_policy_that_hangs_in_its_init_does_so_once(scene):
     durable(scene).stop()
     assert durable(scene, **options, wait=False).ended(60) == 4
     assert durable(scene, **options).info()["eviction_policy"] == "lru"
+
+
+@pytest.mark.needs_wal
+@pytest.mark.parametrize("how", ["jump", pytest.param("loop", marks=pytest.mark.slow)])
+def test_a_policy_that_fails_in_the_advisor_does_so_once(scene, how):
+    def has_ended():
+        poison(node, how, *(("SET", f"key:{i}", "v") for i in range(20)), ("DEL", f"poison:{how}"))
+        return node.process.poll() is not None
+    install_life(scene.directory)
+    options = {"advisor__policies": "life", "storage__max_items": 100, "plugins__watchdog": "1s"}
+    node = durable(scene, **options)
+    until(has_ended, "the simulated policy to end the node", 60)
+    doctor.finding(durable(scene, **options), "policy_crashed", "not simulated", "life has crashed the node")
 
 
 @pytest.mark.parametrize("use", ["eviction__policy", "advisor__policies", None])
