@@ -45,18 +45,17 @@ def fall_behind(run, client):
         return node.log().count("snapshot installed")
     member = faults.any_member(run, client)
     node, others = run.deployment.running[member], [one for i, one in run.deployment.running.items() if i != member]
-    n_before = n_installed()
+    n_before, written = n_installed(), run.retry(info, others[0])["wal_bytes"]
 
     def has_written():
         if client.connect(CACHE, others[0]):
             client.pipeline(CACHE, [("SET", f"burst:{i % 9}", client.routes.randbytes(100_000)) for i in range(50)])
-        return info(others[0])["wal_bytes"] > written + 24 * MIB
+        # For 30 s after it has sent a snapshot, a leader retains up to four times snapshot.wal_size.
+        return info(others[0])["wal_bytes"] > written + (4 * 16 + 8) * MIB
     with faults.cut_off(run, [member]):
-        for _ in range(2):  # After one round, the obsolete segments that a node keeps can still reach the cut.
-            written = run.retry(info, others[0])["wal_bytes"]
-            run.until(has_written, "the WAL to grow")
-            for other in others:
-                run.retry(ask, other, "SAVE")
+        run.until(has_written, "the WAL to grow")
+        for other in others:
+            run.retry(ask, other, "SAVE")
     run.until(lambda: n_installed() > n_before, f"{node.name} to install a snapshot")
 
 
