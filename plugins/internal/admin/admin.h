@@ -115,5 +115,7 @@ void clients_surveyed(struct server *server, struct loom_slice question, struct 
 enum kill_wait_state { KILL_WAIT_NONE, KILL_WAIT_POSTPONED, KILL_WAIT_OVER };
 bool kill_wait_begin(struct call *call, uint64_t n_killed);
 enum kill_wait_state kill_wait_continue(struct call *call, uint64_t *ret_n_killed);
+/* kill_wait_forget() ends the wait of a client that has disconnected. */
+void kill_wait_forget(uint64_t client_id);
 
 #endif

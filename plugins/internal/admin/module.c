@@ -43,6 +43,12 @@ static void admin_surveyed(struct server *server, struct loom_slice question, st
     apply_surveyed(server, question, answer);
 }
 
+static void admin_client_closed(struct server *server, uint64_t client_id)
+{
+    control_client_closed(server, client_id);
+    kill_wait_forget(client_id);
+}
+
 const struct module admin_module = {
     .name = "admin",
     .commands = (const struct command *const[]){connection_commands, server_commands,
@@ -58,7 +64,7 @@ const struct module admin_module = {
              [MODULE_CLOSE] = launcher_remove_pid},
     .reload = unused_settings_log,
     .tick = admin_tick,
-    .client_closed = control_client_closed,
+    .client_closed = admin_client_closed,
     .filters = {&pause_filter, &admin_socket_filter, &control_filter, &control_new_commands},
     .surveyed = admin_surveyed,
     .statistics =

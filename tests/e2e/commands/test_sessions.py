@@ -106,6 +106,17 @@ def test_kill_and_list_by_filters(scene):
     assert admin.ask("CLIENT", "KILL", "NOT-DB", 3) == 1 and a.is_closed() and b.ask("PING") == "PONG"
 
 
+@pytest.mark.slow
+def test_a_kill_whose_reply_waits_for_a_long_pause_happens_once(scene):
+    node = scene.node(server__threads=1)
+    killer, victim, pauser = (named(node, name) for name in ("killer", "victim", "pauser"))
+    node.pause()  # Both commands then arrive in one iteration of the event loop.
+    killer.send(command("CLIENT", "KILL", "%s:%d" % victim.socket.getsockname()))
+    pauser.send(command("CLIENT", "PAUSE", 5500, "ALL"))
+    node.resume()
+    assert pauser.reply() == killer.reply() == "OK" and victim.is_closed()
+
+
 def test_monitor(scene):
     node = scene.node(server__requirepass="sesame", server__subscriber_buffer_max="256KiB")
     monitor, slow, wire = node.wire(), node.wire(receive_bytes=4096), node.wire()
