@@ -11,6 +11,9 @@
 #define CONFORMANCE_STEPS 2000000u /* The default of --steps. */
 /* This begins the message of a check that could not test anything. It is a directive of TAP. */
 #define CONFORMANCE_SKIP "# SKIP not checked: "
+/* This begins the message of a failure that a slow server may have caused. The check then runs once
+ * more, in a new process. */
+#define CONFORMANCE_SLOW "too slow"
 
 /* The plugin under test, with its options. */
 struct subject {

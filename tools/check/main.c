@@ -268,6 +268,8 @@ static void run_checks(const struct plugin *plugin, const struct arguments *args
             if (args->is_quick && !check->is_quick) continue;
             bool good = check_process_run(check, &subject, args->limits, result);
 
+            if (!good && slice_begins(slice_of_text(result), CONFORMANCE_SLOW))
+                good = check_process_run(check, &subject, args->limits, result);
             tally->n_failed += !good;
             printf("%sok %u - %s %s%s%s\n", good ? "" : "not ", ++tally->n, plugin->section,
                    check->title,

@@ -373,7 +373,7 @@ static int start_node_wide(const struct plugin_instance *instance)
 /* A node runs this check with its real options, so an exporter must have no occasion to push the
  * made-up metrics. An error from init() passes: the plugin may need a real node's environment, and
  * a node survives such an error. */
-static int run_setup(const struct subject *s, const char **ret_blocked, struct error *error)
+static int try_survival(const struct subject *s, struct error *error)
 {
     struct plugin_instance *instance;
     int rc;
@@ -381,31 +381,21 @@ static int run_setup(const struct subject *s, const char **ret_blocked, struct e
     if (open_node_wide(s, &instance, error) != 0) return error->code;
     loop.hides_metrics = true;
     SETUP("in init()", rc = start_node_wide(instance));
-    *ret_blocked = loop.blocked;
-    if (rc != 0) return 0;
-    if (s->plugin->kind == PLUGIN_DISCOVERY) fire_timers(true);
-    loop.hides_metrics = false;
-    fetch_pages();
-    loop.hides_metrics = true;
-    loop.blocked = NULL; /* The callbacks are judged by try_event_loop(). */
-    SETUP("in fini()", plugin_instance_stop(instance));
-    if (loop.blocked != NULL) *ret_blocked = loop.blocked;
-    return 0;
-}
-
-/* A server that the plugin contacts may be slow once, so only a repeated delay counts. */
-static int try_survival(const struct subject *s, struct error *error)
-{
-    const char *blocked = NULL;
-
-    for (uint32_t i = 0; i < 2; i++) {
-        if (run_setup(s, &blocked, error) != 0) return error->code;
-        if (blocked == NULL) return 0;
+    if (rc == 0 && loop.blocked == NULL) {
+        if (s->plugin->kind == PLUGIN_DISCOVERY) fire_timers(true);
+        loop.hides_metrics = false;
+        fetch_pages();
+        loop.hides_metrics = true;
+        loop.blocked = NULL; /* The callbacks are judged by try_event_loop(). */
     }
-    return error_set(error, LOOM_E_STATE,
-                     "the plugin blocked the control thread for more than %u ms %s, so a node "
-                     "would fail its health probes: use a shorter timeout, or watch()",
-                     SETUP_BLOCKED_MS, blocked);
+    if (rc == 0) SETUP("in fini()", plugin_instance_stop(instance));
+    if (loop.blocked == NULL) return 0;
+    return error_set(
+        error, LOOM_E_STATE,
+        CONFORMANCE_SLOW
+        ": the plugin blocked the control thread for more than %u ms "
+        "%s, so a node would fail its health probes. Use a shorter timeout, or watch()",
+        SETUP_BLOCKED_MS, loop.blocked);
 }
 
 static int run_node_wide(const struct subject *s, struct error *error)
