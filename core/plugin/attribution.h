@@ -11,9 +11,9 @@
 
 #define ATTRIBUTION_TEXT_BYTES 256
 
-/* This counter is the number of times that the current thread has returned from a plugin command.
- * The watchdog uses it to distinguish many short commands in one event-loop iteration from one
- * command that never returns. */
+/* This counter advances between the current thread's calls of plugin commands, and of functions
+ * such as a policy's init(). The watchdog uses it to distinguish many short calls in one event-loop
+ * iteration from one call that never returns. */
 extern thread_local volatile uint32_t attribution_n_returns;
 
 /* attribution_add() and attribution_remove() are called by the plugin registry when it adds or

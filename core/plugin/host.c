@@ -231,6 +231,7 @@ int plugin_instance_create(const struct plugin *plugin, const struct option_sett
     if (rc == 0) rc = own_strings(instance, settings, n_settings);
     if (rc == LOOM_E_NOMEM) goto no_memory;
     if (rc == 0 && plugin_head(plugin)->validate_options != NULL) {
+        attribution_n_returns++;
         SLOW_MARKED(SLOW_POLICY, plugin->kind == PLUGIN_EVICTION ? SLOW_COUNTED : SLOW_NO_CALL,
                     SLOW_NO_CALL,
                     rc = plugin_head(plugin)->validate_options(instance->self, &instance->host));

@@ -41,7 +41,8 @@ extern thread_local volatile uint8_t slow_marks[SLOW_CATEGORIES];
     SLOW_MARKED(SLOW_FUNCTION, SLOW_BEGUN, slow_marks[SLOW_FUNCTION], __VA_ARGS__)
 #define SLOW_CALLBACK(...) SLOW_MARKED(SLOW_CALLED_BACK, SLOW_BEGUN, SLOW_NO_CALL, __VA_ARGS__)
 /* SLOW_POLICY_SETUP() is for a call such as init(), which may be slow, but must return. */
-#define SLOW_POLICY_SETUP(...) SLOW_MARKED(SLOW_POLICY, SLOW_COUNTED, SLOW_NO_CALL, __VA_ARGS__)
+#define SLOW_POLICY_SETUP(...)                                                                     \
+    SLOW_MARKED(SLOW_POLICY, SLOW_COUNTED, SLOW_NO_CALL, attribution_n_returns++; __VA_ARGS__)
 
 /* This struct holds the slow-call timers of one thread. */
 struct slow_watch {

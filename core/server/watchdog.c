@@ -54,9 +54,9 @@ static void give_answer(struct watched_thread *t)
 {
     enum answer answer = ANSWER_ADVANCED;
     /* Without an event loop, only the mark that the last probe has left identifies one call. */
-    bool is_same_call =
-        t->uv == NULL ? slow_marks[SLOW_POLICY] == SLOW_COUNTED
-                      : uv_now(t->uv) == t->loop_time_ms && attribution_n_returns == t->n_returns;
+    bool is_same_call = attribution_n_returns == t->n_returns &&
+                        (t->uv == NULL ? slow_marks[SLOW_POLICY] == SLOW_COUNTED
+                                       : uv_now(t->uv) == t->loop_time_ms);
 
     if (is_same_call) {
         /* A tail call into a library leaves no frame of the policy on the stack. */

@@ -4,6 +4,7 @@
 #include "core/base/mem.h"
 #include "core/server/cmd_defs.h"
 #include "plugins/internal/advisor/advice.h"
+#include "plugins/internal/advisor/api.h"
 #include "plugins/internal/advisor/options.h"
 #include "plugins/internal/advisor/trace_recorder.h"
 #include "plugins/internal/advisor/worker.h"
@@ -281,6 +282,9 @@ const struct module advisor_module = {
     .statistics =
         (const struct statistics_source[]){{STATISTICS_LOOMCACHE, .report = advisor_statistics},
                                            {0}},
+    .services =
+        (const struct service[]){
+            {SERVICE_ADVISOR, &(const struct advisor_service){advisor_worker_has_policies}}, {0}},
     .start = {[MODULE_PREPARE] = advisor_prepare, [MODULE_ATTACH] = advisor_attach},
     .stop = {[MODULE_HALT] = advisor_halt, [MODULE_CLOSE] = advisor_close},
     .tick = advisor_tick,

@@ -110,7 +110,8 @@ uint64_t advisor_candidates_digest(const struct config *config)
             config_settings(config, PLUGIN_EVICTION, names.of[i], &n);
         const struct plugin *loaded = loaded_policy(config, names.of[i]);
 
-        if (loaded != NULL) digest += loaded->content_hash;
+        if (loaded != NULL && SAFETY_CALL(check_marker, loaded, NULL) == 0)
+            digest += loaded->content_hash;
         digest = digest_text(digest, names.of[i]);
         for (size_t k = 0; k < n; k++)
             digest = digest_text(digest_text(digest, settings[k].key), settings[k].value);

@@ -94,11 +94,16 @@ void advisor_worker_reset(struct advisor_worker *w)
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
+static bool has_policies; /* It is accessed atomically. */
+
+bool advisor_worker_has_policies(void) { return LOAD_RELAXED(has_policies); }
+
 static void end_simulation(struct advisor_worker *w)
 {
     advisor_free(w->advisor);
     w->advisor = NULL;
     candidates_close(&w->candidates);
+    STORE_RELAXED(has_policies, false);
     STORE_RELAXED(w->is_simulating, false);
     STORE_RELAXED(w->memory_bytes, 0);
 }
@@ -123,6 +128,7 @@ static uint32_t prepare_simulation(struct advisor_worker *w)
     }
     w->candidates_digest = digest;
     w->only_expiring = config->only_expiring;
+    STORE_RELAXED(has_policies, true);
     int rc = w->advisor == NULL ? advisor_load_candidates(config, &w->candidates, &error) : 0;
 
     config_unlock(config);

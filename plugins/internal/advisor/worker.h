@@ -46,5 +46,7 @@ void advisor_worker_reset(struct advisor_worker *w);
 /* advisor_worker_estimates() is board_copy() with the present state of this node. It also returns
  * NULL on a server that has not started. [any-thread] */
 struct estimates *advisor_worker_estimates(struct advisor_worker *w, bool local, size_t *ret_n);
+/* advisor_worker_has_policies() implements the service of api.h. */
+bool advisor_worker_has_policies(void);
 
 #endif

@@ -10,6 +10,7 @@
 
 #include "core/base/log.h"
 #include "core/plugin/attribution.h"
+#include "plugins/internal/advisor/api.h"
 #include "plugins/internal/plugin_safety/plugin_safety.h"
 
 #define UNFINISHED_STARTS_MAX 2
@@ -157,6 +158,16 @@ static void mark_same_build(void *content_hash, const struct plugin *plugin)
     if (hash_of_policy(plugin) == *(uint64_t *)content_hash) write_marker(plugin->content_hash);
 }
 
+static void mark_simulated(void)
+{
+    const struct advisor_service *advisor = service_find(SERVICE_ADVISOR);
+
+    if (advisor == NULL || !advisor->has_policies()) return;
+    for (size_t i = 0; i < registry_count(running->registry); i++)
+        if (plugin_is_simulated(running, registry_at(running->registry, i)))
+            write_marker(registry_at(running->registry, i)->content_hash);
+}
+
 void crash_marker_blame(const struct plugin *plugin)
 {
     if (plugin_is_third_party(plugin)) {
@@ -168,9 +179,7 @@ void crash_marker_blame(const struct plugin *plugin)
         write_marker(hash_of_policy(running->eviction_plugin));
         for (size_t db = 0; db < CONFIG_DATABASES; db++)
             write_marker(hash_of_policy(running->database_policies[db]));
-        for (size_t i = 0; running->registry && i < registry_count(running->registry); i++)
-            if (plugin_is_simulated(running, registry_at(running->registry, i)))
-                write_marker(registry_at(running->registry, i)->content_hash);
+        mark_simulated();
     }
 }
 

@@ -115,7 +115,33 @@ def test_a_policy_that_fails_in_the_advisor_does_so_once(scene, how):
     options = {"advisor__policies": "life", "storage__max_items": 100, "plugins__watchdog": "1s"}
     node = durable(scene, **options)
     until(has_ended, "the simulated policy to end the node", 60)
-    doctor.finding(durable(scene, **options), "policy_crashed", "not simulated", "life has crashed the node")
+    node = durable(scene, **options)
+    doctor.finding(node, "policy_crashed", "not simulated", "life has crashed the node")
+    node.wait_log("policy not simulated")
+    [marker] = (scene.directory / "data").glob("crashed-build-*")
+    marker.unlink()
+    until(has_ended, "the policy to be simulated again", 60)
+
+
+@pytest.mark.needs_wal
+def test_a_crash_elsewhere_does_not_blame_a_policy_that_has_not_run(scene):
+    install_life(scene.directory)
+    (scene.directory / "other").mkdir()
+    other = install_life(scene.directory / "other", "2")
+    other.write_bytes(other.read_bytes().replace(b"life\0", b"idle\0").replace(b"keeper\0", b"unused\0")
+                      .replace(b"clock\0", b"other\0"))
+    node = scene.node(server__persistence_enabled="true", persistence__dir=scene.directory / "data", **NO_CORE,
+                      plugins__load=f"{scene.directory / 'life.so'}, {other}", eviction__policy="life",
+                      advisor__policies="idle")
+    poison(node, "stray")
+    assert node.ended() != 0 and node.log().count("crash recorded") == 1
+
+
+@pytest.mark.slow
+def test_the_watchdog_does_not_add_up_the_calls_of_init(scene):
+    node = scene.node(plugins__load=install_life(scene.directory), eviction__policy="life", plugins__watchdog="1s",
+                      eviction_DOT_life__gate="slow", storage__partitions=8)
+    assert ask(node, "PING") == "PONG" and "stuck" not in node.log()
 
 
 @pytest.mark.parametrize("use", ["eviction__policy", "advisor__policies", None])
