@@ -266,7 +266,8 @@ static void end_callback(const char *where, uint64_t limit_ms)
 }
 
 #define CALLBACK(where, call) (begin_callback(where), (call), end_callback(where, BLOCKED_MS))
-#define SETUP(where, call) (begin_callback(where), (call), end_callback(where, SETUP_BLOCKED_MS))
+/* The stack of a crash already names init() or fini(). */
+#define SETUP(where, call) (begin_callback(NULL), (call), end_callback(where, SETUP_BLOCKED_MS))
 
 static void fire_due_timers(void)
 {
