@@ -14,7 +14,8 @@ from kit.until import until
 from kit.wire import Closed
 
 pytestmark = pytest.mark.skipif(bool(where.sanitized()), reason="a sanitizer takes the signals for itself")
-NO_CORE = {"prefix": ("prlimit", "--core=0")}
+# A background job of a shell ignores SIGQUIT, and a node would inherit that.
+NO_CORE = {"prefix": ("env", "--default-signal=QUIT", "prlimit", "--core=0")}
 
 
 def ask(node, *words):
