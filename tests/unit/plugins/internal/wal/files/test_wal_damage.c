@@ -200,7 +200,7 @@ static void flip_held(struct disk_sim *sim, uint64_t held, uint64_t n, uint64_t 
     cr_assert_gt(n_reported, 40);
 }
 
-Test(log_damage, SLOW_every_byte_with_a_snapshot)
+Test(log_damage, LONG_every_byte_with_a_snapshot)
 {
     struct disk_sim *closed = killed_log(40, true), *killed, *copy;
 

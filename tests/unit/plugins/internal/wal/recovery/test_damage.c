@@ -151,7 +151,7 @@ Test(wal_node_damage, SLOW_every_byte_of_the_node_file)
 }
 
 /* A spoilt snapshot is passed over, the older one and the log say the same; never is one refused. */
-Test(wal_node_damage, SLOW_every_byte_of_the_snapshots)
+Test(wal_node_damage, LONG_every_byte_of_the_snapshots)
 {
     struct data_dir directory;
     struct outcomes all = {0};
@@ -164,7 +164,7 @@ Test(wal_node_damage, SLOW_every_byte_of_the_snapshots)
     disk_sim_free(directory.sim);
 }
 
-Test(wal_node_damage, SLOW_every_byte_of_a_log_that_was_closed)
+Test(wal_node_damage, LONG_every_byte_of_a_log_that_was_closed)
 {
     struct data_dir directory;
     struct outcomes all = {0};
@@ -176,7 +176,7 @@ Test(wal_node_damage, SLOW_every_byte_of_a_log_that_was_closed)
 }
 
 /* Only the last write may go: nothing on the disk says that it was ever finished. */
-Test(wal_node_damage, SLOW_every_byte_of_a_log_that_was_not)
+Test(wal_node_damage, LONG_every_byte_of_a_log_that_was_not)
 {
     struct data_dir directory;
     struct outcomes all = {0};
