@@ -16,10 +16,11 @@ LOST = "node_unreachable", "node_suspected", "node_silent"
 def last(run, client, seconds, checks, culprits, witnesses=None):
     """Lets a fault last for some seconds or, half of the time, until a witness names a culprit with one of the checks.
 
-    The witnesses are the other members by default. A node without peers has none for its own end.
+    The witnesses are the other members by default, except those that may not have joined yet. A node without peers has
+    none for its own end.
     """
     deployment, began, seen = run.deployment, time.monotonic(), []
-    witnesses = witnesses or [i for i in deployment.members if i not in culprits]
+    witnesses = witnesses or [i for i in deployment.members if i not in culprits and i not in deployment.joining]
     if not witnesses or client.rng.random() < 0.5 or deployment.joining.intersection(culprits):
         return run.sleep(seconds)
     names = [deployment.cluster.name(i) for i in culprits]
