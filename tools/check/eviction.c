@@ -264,6 +264,7 @@ struct filling {
     uint64_t n_requests;
     uint64_t window_max_ns; /* The limit for WINDOW_OPERATIONS. */
     uint64_t operation_ns;  /* The mean cost of an operation in the slowest phase. */
+    bool has_swapped;       /* True once the entries are moving to the second instance. */
 };
 
 /* The host may find no sample, and a policy that relies on one then has no victim. */
@@ -338,6 +339,7 @@ static bool phase_swap(struct filling *f, uint32_t i)
     const struct store_policy choice = {s->plugin, s->settings, s->n_settings, false};
 
     if (i > 0) return store_swap_step(f->m.store, 0, f->m.now_ms);
+    f->has_swapped = true;
     if (store_swap_policy(f->m.store, &choice, &(struct error){0}) != 0)
         f->m.fault = "init() failed during a policy swap";
     else count_empty_samples(f->m.p->shared.policy);
@@ -363,7 +365,7 @@ static uint64_t count_operations(const struct filling *f)
 {
     const struct pool_part *part = &f->m.p->shared;
 
-    return f->n_requests + part->evictions + (part->former != NULL ? part->policy->n_items : 0);
+    return f->n_requests + part->evictions + (f->has_swapped ? part->policy->n_items : 0);
 }
 
 static void verify_victims(struct model *m)
