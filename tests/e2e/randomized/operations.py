@@ -247,7 +247,10 @@ def backup_and_restore(run, client):
         run.settle()
         if not from_directory:
             with sources_off(run, client):
-                run.note(control(client.any_node(), "restore", file))
+                run.note(control(node := client.any_node(), "restore", file))
+                # Only loomctl sends this command, so no client of the test can count it.
+                if b"cmdstat_loom.adopt:" in run.retry(ask, node, "INFO", "commandstats"):
+                    client.succeeded["loom.adopt"] += 1
 
 
 @operation(when=is_replicated)
