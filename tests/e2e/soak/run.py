@@ -100,6 +100,8 @@ class Soak(Run):
             if function is workloads.other_commands:
                 del client.errors["MOVED"]  # One of its sessions asks for redirections.
                 del client.errors["EXECABORT"]  # Its transactions may contain a command with too few arguments.
+            if function is workloads.examples:
+                del client.errors["IOERR"]  # MIGRATE names a closed port, and an earlier example may have left its key.
             if calm_since and calm_since == self.calm_since:
                 for error in filter(is_transient, map(Refused, client.errors - before)):
                     self.note(f"{error} without a fault")
