@@ -13,7 +13,7 @@
 #include "core/command/blocking.h"
 #include "core/command/execute.h"
 
-#define REQUEST_INLINE_REPLY_BYTES 120 /* A reply up to this size is stored inside the struct. */
+#define REQUEST_INLINE_REPLY_BYTES 119 /* A reply up to this size is stored inside the struct. */
 /* REQUEST_NO_MEMORY is the reply of every write that lacked the memory of the process and changed
  * nothing, and of no other write. Such a write can run again, as after the next three errors. */
 #define REQUEST_NO_MEMORY                                                                          \
@@ -47,6 +47,7 @@
     bool done, silent;                                                                             \
     uint8_t db, inline_reply_bytes;                                                                \
     struct reply *long_reply; /* Holds a reply that is too large to be inline. */                  \
+    bool is_abandoned;        /* True once no client waits for it. It is atomic. */                \
     char inline_reply[REQUEST_INLINE_REPLY_BYTES];
 
 struct pending_reply {

@@ -486,6 +486,7 @@ void requests_drop(struct conn *conn)
         if (request->reviewed != NULL && request->reviewed->is_uncounted)
             requests_count(conn->loop, request);
         if (request->reviewed != NULL) held_free(request->reviewed);
+        STORE_RELAXED(request->is_abandoned, true);
         if (request->done) release_request(conn->loop, request);
         else request->owner = NULL;
     }

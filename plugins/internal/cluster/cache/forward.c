@@ -10,6 +10,7 @@
 #include "plugins/common/pack.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/cluster/cache/cache_private.h"
+#include "plugins/internal/cluster/forwarding/scatter.h"
 #include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/transaction_log.h"
 #include "plugins/internal/wal/state/prefetch.h"
@@ -76,6 +77,12 @@ static void take_back(struct cache_queue *q, uint32_t group)
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
+static bool may_change_data(const struct request *request)
+{
+    return request->transaction != NULL ||
+           (request->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT));
+}
+
 static uint32_t add_batch(struct cache_queue *q, uint32_t group)
 {
     struct cache_stream *s = &q->streams[group];
@@ -96,6 +103,11 @@ static uint32_t add_batch(struct cache_queue *q, uint32_t group)
         if (n > 0 && !request_can_be_sent(s->waiting.first)) break;
         struct request *t = request_pop(&s->waiting.first);
 
+        /* The large replies of a client that has gone would delay all requests behind them. */
+        if (scatter_is_abandoned(t) && !may_change_data(t) && command_only_reads(t->command)) {
+            request_fail(q->queue, t, REQUEST_ABANDONED);
+            continue;
+        }
         if (!request_can_be_sent(t)) {
             request_fail(q->queue, t, REQUEST_NO_MEMORY);
             continue;
@@ -203,12 +215,6 @@ void cache_confirm(struct cache_queue *q, uint64_t now_ms)
                          "UNCERTAIN the change has not reached all nodes in time: it may or may "
                          "not take effect");
     }
-}
-
-static bool may_change_data(const struct request *request)
-{
-    return request->transaction != NULL ||
-           (request->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT));
 }
 
 /* take_result() returns false if the result is malformed. */

@@ -9,6 +9,7 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
+#include "plugins/internal/cluster/forwarding/scatter.h"
 #include "plugins/internal/wal/files/headroom.h"
 
 #define BATCHES_MAX 1024u /* Maximum number of batches in flight for one group. */
@@ -16,6 +17,7 @@
 /* After this time without a reply, the leader may be waiting for an acknowledgment of its kept
  * replies. */
 #define ACKNOWLEDGE_AFTER_MS 10u
+#define CANCEL_MESSAGE_BYTES (256u << 10) /* Smaller replies are not worth a cancellation. */
 
 /* A forward_batch is a message of forwarded requests that waits for its replies. */
 struct forward_batch {
@@ -31,6 +33,7 @@ struct forward_batch {
      * bytes received. */
     struct blob *large;
     uint32_t large_request, large_bytes;
+    bool has_dropped;           /* True if a request has ended before its reply arrived. */
     struct request *requests[]; /* An element is NULL once its request has a reply. */
 };
 
@@ -214,6 +217,7 @@ struct request *forward_send(struct group *group, struct request *requests, uint
     bool has_capacity = peer != NULL && all->n_batches != BATCHES_MAX &&
                         all->batch_bytes <= forward_window_bytes(group);
 
+    ASSERT(n <= FORWARD_REQUESTS_MAX);
     if (n == 0 || !has_capacity || link_out_full(peer->out)) return requests;
     struct forward_batch *batch = mem_alloc(MEM_CONN, sizeof *batch + n * sizeof(struct request *));
 
@@ -363,6 +367,7 @@ static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, 
         batch->large = mem_is_available(bytes) ? blob_new(bytes) : NULL;
         batch->large_request = i;
         batch->large_bytes = 0;
+        batch->has_dropped |= batch->large == NULL;
         if (batch->large == NULL) request_fail(queue, batch_take(batch, i), REQUEST_REPLY_NOT_SENT);
     }
     if (batch->large == NULL || batch->large_request != i || batch->large_bytes != offset)
@@ -384,13 +389,44 @@ static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, 
     return true;
 }
 
+/* drop_abandoned() ends the requests for which no client waits. Except for a plain read, a
+ * request stays until the leader has reported its outcome, because it may have an effect. */
+static void drop_abandoned(struct submit_queue *queue, struct forward_batch *batch)
+{
+    for (uint32_t i = 0; i < batch->n; i++) {
+        const struct request *request = batch->requests[i];
+
+        if (request == NULL || !scatter_is_abandoned(request)) continue;
+        if (i >= batch->n_answered && (request->once || !command_only_reads(request->command)))
+            continue;
+        request_fail(queue, batch_take(batch, i), REQUEST_ABANDONED);
+        batch->has_dropped = true;
+    }
+}
+
+/* cancel_replies() tells the leader which replies are still wanted: none if `batch` is NULL. A few
+ * bytes of reads can ask for gigabytes, which would occupy the link and the window of requests for
+ * minutes. The next large reply repeats a cancellation that could not be sent. */
+static void cancel_replies(const struct group *group, struct peer *peer, uint64_t id,
+                           const struct forward_batch *batch)
+{
+    char message[FORWARD_HEAD_BYTES + FORWARD_REQUESTS_MAX / 8 + 1] = {0};
+    char *wanted = message + FORWARD_HEAD_BYTES;
+    uint32_t n = batch != NULL ? batch->n : 0;
+
+    le_put(message, id, 8);
+    for (uint32_t i = 0; i < n; i++) wanted[i / 8] |= (char)((batch->requests[i] != NULL) << i % 8);
+    peer_send(peer, LINK_FORWARD, (uint16_t)(LINK_CHANNEL_FORWARD + group->index),
+              (struct loom_slice[]){slice_of(message, FORWARD_HEAD_BYTES + n / 8 + 1)}, 1);
+}
+
 int forward_replied(struct cluster *c, struct peer *peer, struct loom_slice in, uint64_t now_ms,
                     struct error *error)
 {
     struct unpack u = unpack_of(in);
     uint64_t id = unpack_u64(&u);
     uint32_t n = unpack_u32(&u);
-    bool fits = true;
+    bool fits = true, is_large = n == 0 || in.len >= CANCEL_MESSAGE_BYTES;
 
     if (u.bad)
         return error_set(error, LOOM_E_INVALID,
@@ -410,8 +446,10 @@ int forward_replied(struct cluster *c, struct peer *peer, struct loom_slice in, 
         fits = n == 0 ? read_chunk(c->queue, batch, &u)
                       : n <= batch->n - batch->n_answered && read_replies(group, batch, n, &u);
         batch->sent_ms = now_ms; /* More replies are coming, so the timeout restarts. */
-        if (batch->n_left == 0) batch_end(all, batch);
+        if (is_large) drop_abandoned(c->queue, batch);
     }
+    if (is_large && (batch == NULL || batch->has_dropped)) cancel_replies(group, peer, id, batch);
+    if (batch != NULL && batch->n_left == 0) batch_end(all, batch);
     pthread_mutex_unlock(&group->lock);
     return fits ? 0
                 : error_set(error, LOOM_E_INVALID,

@@ -16,7 +16,6 @@
 #include "plugins/internal/wal/state/request_execute.h"
 #include "plugins/internal/wal/write/batch.h"
 
-#define REQUESTS_MAX 65536u
 /* Header size of a reply message. Each reply in it has its own header too. */
 #define HEAD_BYTES 12u
 #define REPLY_HEAD_MAX_BYTES (5u + FORWARD_TIME_BYTES) /* Maximum header size of one reply. */
@@ -37,6 +36,7 @@ struct forwarded_batch {
     /* Progress of the large replies, which are sent in chunks after all other replies. */
     uint32_t chunk_slot, chunk_offset;
     uint64_t connection_id, id;
+    uint64_t replied_bytes; /* The size of the messages that have been sent, without chunks. */
     /* Wait id of the store's fence. The replies are held until the fence has passed it. */
     uint64_t wait_id;
     struct slot {
@@ -153,6 +153,10 @@ static bool send_next_replies(struct submit_queue *queue, struct peer *peer,
 
     /* The size 0 gives replies priority over large log entries, which could starve them. */
     if (bytes >= LINK_COMPRESS_MIN && link_out_is_backlogged(peer->out, 0)) return false;
+    /* Queued replies can no longer be canceled, so a huge batch waits as chunks do. */
+    if (batch->replied_bytes > CHUNK_BACKLOG_BYTES &&
+        link_out_bytes(peer->out) > CHUNK_BACKLOG_BYTES)
+        return false;
     char *all = mem_alloc(MEM_LOG, bytes), *at = all;
 
     if (all == NULL) return false;
@@ -167,6 +171,7 @@ static bool send_next_replies(struct submit_queue *queue, struct peer *peer,
     for (uint32_t i = 0; i < n; i++)
         if (!slots[i].in_chunks) free_slot(&slots[i]);
     batch->n_replied += n;
+    batch->replied_bytes += whole.len;
     return true;
 }
 
@@ -243,6 +248,24 @@ void forward_send_replies(struct cluster *c)
 
         if (send_replies(c, batch)) *at = next;
         else at = &batch->next;
+    }
+}
+
+/* drop_replies() processes a cancellation. A reply that has not been announced is sent empty,
+ * because the replies are identified by their order. */
+static void drop_replies(struct cluster *c, const struct peer *peer, uint64_t id,
+                         struct loom_slice wanted)
+{
+    struct forwarded_batch *batch = c->forwarding->pending_replies;
+
+    while (batch != NULL && (batch->id != id || batch->peer != peer->index ||
+                             batch->connection_id != peer->connection_id))
+        batch = batch->next;
+    for (uint32_t i = 0; batch != NULL && i < batch->n; i++) {
+        if (i / 8 < wanted.len && ((uint8_t)wanted.data[i / 8] >> i % 8 & 1)) continue;
+        if (i >= batch->n_replied) batch->slots[i].request->silent = true;
+        else free_slot(&batch->slots[i]);
+        if (i == batch->chunk_slot) batch->chunk_offset = 0;
     }
 }
 
@@ -507,9 +530,14 @@ int forward_receive(struct cluster *c, struct peer *peer, uint16_t channel, stru
         acknowledged(t.group, le_get(in.data, 8), le_get(in.data + 8, 8));
         return 0;
     }
+    if (n == 0 && in.len > FORWARD_HEAD_BYTES) {
+        drop_replies(c, peer, le_get(in.data, 8),
+                     slice_of(in.data + FORWARD_HEAD_BYTES, in.len - FORWARD_HEAD_BYTES));
+        return 0;
+    }
     for (uint32_t i = 0; i < n && head_bytes <= in.len; i++)
         if (in.data[FORWARD_HEAD_BYTES + i] & FORWARD_NAMED) head_bytes += 8;
-    if (n == 0 || n > REQUESTS_MAX || in.len < head_bytes)
+    if (n == 0 || n > FORWARD_REQUESTS_MAX || in.len < head_bytes)
         return error_set(
             error, LOOM_E_INVALID,
             "invalid forwarded batch: the number of commands does not match the message");

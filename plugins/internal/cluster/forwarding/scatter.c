@@ -565,6 +565,13 @@ struct request *scatter_done(struct submit_queue *queue, struct request *request
     return parent;
 }
 
+bool scatter_is_abandoned(const struct request *request)
+{
+    if (request->origin == REQUEST_OF_SCATTER && !request->logged)
+        request = ((const struct part *)request->owner)->scatter->parent;
+    return LOAD_RELAXED(request->is_abandoned);
+}
+
 void scatter_forget(struct request *request)
 {
     struct part *part = request->owner;

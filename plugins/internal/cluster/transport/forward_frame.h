@@ -10,6 +10,9 @@
  * An acknowledgment confirms that the replies up to a sequence number have arrived:
  *   LINK_FORWARD  u64 session | u64 number | u32 0
  *
+ * A cancellation drops the unsent replies to a batch, except those whose bits are set:
+ *   LINK_FORWARD  u64 batch | u64 0 | u32 0 | at least one byte, with the lowest bit first
+ *
  * The replies to a batch may span several messages, each of which continues the previous message:
  *   LINK_REPLY    u64 batch | u32 n | n x (u8 status | u32 bytes | bytes)
  *
@@ -28,6 +31,7 @@
 #include "plugins/common/pack.h"
 
 #define FORWARD_HEAD_BYTES 20u
+#define FORWARD_REQUESTS_MAX 65536u /* The limit for one batch. */
 enum {
     FORWARD_NO_TOUCH = 1,
     FORWARD_FOLLOWS = 2,

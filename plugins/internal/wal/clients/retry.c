@@ -90,6 +90,7 @@ static void take_back(struct conn_requests *t, struct pending_reply *request)
         t->bytes -= request->bytes;
         if (t->conn->priority != NULL) priority_client_answered(t->conn, request);
         if (request->done) t->reply_bytes -= pending_reply_bytes(request);
+        STORE_RELAXED(request->is_abandoned, true);
         if (request->done) request_free((struct request *)request);
         else request->owner = NULL;
         if (held == NULL && !t->conn->session.close_after_reply)
