@@ -77,12 +77,6 @@ static void take_back(struct cache_queue *q, uint32_t group)
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static bool may_change_data(const struct request *request)
-{
-    return request->transaction != NULL ||
-           (request->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT));
-}
-
 static uint32_t add_batch(struct cache_queue *q, uint32_t group)
 {
     struct cache_stream *s = &q->streams[group];
@@ -104,7 +98,7 @@ static uint32_t add_batch(struct cache_queue *q, uint32_t group)
         struct request *t = request_pop(&s->waiting.first);
 
         /* The large replies of a client that has gone would delay all requests behind them. */
-        if (scatter_is_abandoned(t) && !may_change_data(t) && command_only_reads(t->command)) {
+        if (scatter_is_abandoned(t) && t->transaction == NULL && command_only_reads(t->command)) {
             request_fail(q->queue, t, REQUEST_ABANDONED);
             continue;
         }
@@ -215,6 +209,12 @@ void cache_confirm(struct cache_queue *q, uint64_t now_ms)
                          "UNCERTAIN the change has not reached all nodes in time: it may or may "
                          "not take effect");
     }
+}
+
+static bool may_change_data(const struct request *request)
+{
+    return request->transaction != NULL ||
+           (request->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT));
 }
 
 /* take_result() returns false if the result is malformed. */

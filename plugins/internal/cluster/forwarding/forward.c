@@ -33,7 +33,7 @@ struct forward_batch {
      * bytes received. */
     struct blob *large;
     uint32_t large_request, large_bytes;
-    bool has_dropped;           /* True if a request has ended before its reply arrived. */
+    bool has_unwanted;          /* True if a reply has been refused, or has lost its client. */
     struct request *requests[]; /* An element is NULL once its request has a reply. */
 };
 
@@ -287,6 +287,12 @@ static bool learn_split(const struct group *group, const struct request *request
     return true;
 }
 
+/* The reply of a blocking command also tells this node to give up its place in the queue. */
+static bool is_unwanted(const struct request *request)
+{
+    return scatter_is_abandoned(request) && !(request->command->flags & COMMAND_BLOCKS);
+}
+
 /* read_replies() reads the replies to the next n requests of a batch. It returns false if the
  * message does not contain exactly n replies. */
 static bool read_replies(struct group *group, struct forward_batch *batch, uint32_t n,
@@ -319,7 +325,9 @@ static bool read_replies(struct group *group, struct forward_batch *batch, uint3
             continue;
         }
         reply_begin(&queue->reply, request->proto, 0);
-        reply_raw(&queue->reply, body.at, unpack_left(&body));
+        if (unpack_left(&body) == 0 && is_unwanted(request))
+            reply_error(&queue->reply, REQUEST_ABANDONED);
+        else reply_raw(&queue->reply, body.at, unpack_left(&body));
         request_keep_reply(request, &queue->reply);
         request_list_add(&answered, request);
     }
@@ -367,7 +375,7 @@ static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, 
         batch->large = mem_is_available(bytes) ? blob_new(bytes) : NULL;
         batch->large_request = i;
         batch->large_bytes = 0;
-        batch->has_dropped |= batch->large == NULL;
+        batch->has_unwanted |= batch->large == NULL;
         if (batch->large == NULL) request_fail(queue, batch_take(batch, i), REQUEST_REPLY_NOT_SENT);
     }
     if (batch->large == NULL || batch->large_request != i || batch->large_bytes != offset)
@@ -389,35 +397,35 @@ static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, 
     return true;
 }
 
-/* drop_abandoned() ends the requests for which no client waits. Except for a plain read, a
- * request stays until the leader has reported its outcome, because it may have an effect. */
-static void drop_abandoned(struct submit_queue *queue, struct forward_batch *batch)
+/* drop_unwanted() sets the bits of the replies that are still wanted. It ends the other requests if
+ * their chunks have been announced. Before that, a request may still have to be sent again. */
+static void drop_unwanted(struct submit_queue *queue, struct forward_batch *batch, char *wanted)
 {
     for (uint32_t i = 0; i < batch->n; i++) {
-        const struct request *request = batch->requests[i];
-
-        if (request == NULL || !scatter_is_abandoned(request)) continue;
-        if (i >= batch->n_answered && (request->once || !command_only_reads(request->command)))
+        if (batch->requests[i] == NULL) continue;
+        if (!is_unwanted(batch->requests[i])) {
+            wanted[i / 8] |= (char)(1 << i % 8);
             continue;
-        request_fail(queue, batch_take(batch, i), REQUEST_ABANDONED);
-        batch->has_dropped = true;
+        }
+        batch->has_unwanted = true;
+        if (i < batch->n_answered) request_fail(queue, batch_take(batch, i), REQUEST_ABANDONED);
     }
 }
 
-/* cancel_replies() tells the leader which replies are still wanted: none if `batch` is NULL. A few
- * bytes of reads can ask for gigabytes, which would occupy the link and the window of requests for
- * minutes. The next large reply repeats a cancellation that could not be sent. */
-static void cancel_replies(const struct group *group, struct peer *peer, uint64_t id,
-                           const struct forward_batch *batch)
+/* cancel_unwanted() tells the leader which replies to drop: all if `batch` is NULL. A few bytes of
+ * reads can ask for gigabytes, which would occupy the link and the window of requests for minutes.
+ * The next reply repeats a cancellation that could not be sent. */
+static void cancel_unwanted(const struct group *group, struct peer *peer, uint64_t id,
+                            struct forward_batch *batch)
 {
     char message[FORWARD_HEAD_BYTES + FORWARD_REQUESTS_MAX / 8 + 1] = {0};
-    char *wanted = message + FORWARD_HEAD_BYTES;
-    uint32_t n = batch != NULL ? batch->n : 0;
+    size_t bytes = FORWARD_HEAD_BYTES + (batch != NULL ? batch->n / 8 : 0) + 1;
 
     le_put(message, id, 8);
-    for (uint32_t i = 0; i < n; i++) wanted[i / 8] |= (char)((batch->requests[i] != NULL) << i % 8);
-    peer_send(peer, LINK_FORWARD, (uint16_t)(LINK_CHANNEL_FORWARD + group->index),
-              (struct loom_slice[]){slice_of(message, FORWARD_HEAD_BYTES + n / 8 + 1)}, 1);
+    if (batch != NULL) drop_unwanted(cluster_of(group)->queue, batch, message + FORWARD_HEAD_BYTES);
+    if (batch == NULL || batch->has_unwanted)
+        peer_send(peer, LINK_FORWARD, (uint16_t)(LINK_CHANNEL_FORWARD + group->index),
+                  (struct loom_slice[]){slice_of(message, bytes)}, 1);
 }
 
 int forward_replied(struct cluster *c, struct peer *peer, struct loom_slice in, uint64_t now_ms,
@@ -446,9 +454,8 @@ int forward_replied(struct cluster *c, struct peer *peer, struct loom_slice in, 
         fits = n == 0 ? read_chunk(c->queue, batch, &u)
                       : n <= batch->n - batch->n_answered && read_replies(group, batch, n, &u);
         batch->sent_ms = now_ms; /* More replies are coming, so the timeout restarts. */
-        if (is_large) drop_abandoned(c->queue, batch);
     }
-    if (is_large && (batch == NULL || batch->has_dropped)) cancel_replies(group, peer, id, batch);
+    if (is_large || (batch != NULL && batch->has_unwanted)) cancel_unwanted(group, peer, id, batch);
     if (batch != NULL && batch->n_left == 0) batch_end(all, batch);
     pthread_mutex_unlock(&group->lock);
     return fits ? 0

@@ -21,8 +21,10 @@
 #define REPLY_HEAD_MAX_BYTES (5u + FORWARD_TIME_BYTES) /* Maximum header size of one reply. */
 #define MESSAGE_BYTES_MAX (1u << 20) /* Size limit of a message with several replies. */
 #define CHUNK_IOVECS 64
-/* Chunks wait while the link has more than this many bytes queued. */
+/* Chunks, and the replies of a batch beyond this size, wait while the link has more than this many
+ * bytes queued, because queued replies cannot be canceled. */
 #define CHUNK_BACKLOG_BYTES (8u << 20)
+#define YIELD_MAX_MS 100u /* Other replies could keep the queue that long forever. */
 
 /* A forwarded_batch holds the requests that another node sent in one message. The `owner` of each
  * request is its slot. */
@@ -37,6 +39,7 @@ struct forwarded_batch {
     uint32_t chunk_slot, chunk_offset;
     uint64_t connection_id, id;
     uint64_t replied_bytes; /* The size of the messages that have been sent, without chunks. */
+    uint64_t sent_ms;       /* The time of the last message or chunk. */
     /* Wait id of the store's fence. The replies are held until the fence has passed it. */
     uint64_t wait_id;
     struct slot {
@@ -142,21 +145,25 @@ static uint32_t next_replies(struct submit_queue *queue, struct forwarded_batch 
     return n;
 }
 
+static bool must_yield(const struct cluster *c, const struct peer *peer,
+                       const struct forwarded_batch *batch)
+{
+    return link_out_bytes(peer->out) > CHUNK_BACKLOG_BYTES &&
+           LOAD_RELAXED(c->now_ms) < batch->sent_ms + YIELD_MAX_MS;
+}
+
 /* send_next_replies() sends one message of replies. It returns false if memory is exhausted or the
  * link is full. */
-static bool send_next_replies(struct submit_queue *queue, struct peer *peer,
+static bool send_next_replies(const struct cluster *c, struct peer *peer,
                               struct forwarded_batch *batch)
 {
     struct slot *slots = &batch->slots[batch->n_replied];
     size_t bytes;
-    uint32_t n = next_replies(queue, batch, &bytes);
+    uint32_t n = next_replies(c->queue, batch, &bytes);
 
     /* The size 0 gives replies priority over large log entries, which could starve them. */
     if (bytes >= LINK_COMPRESS_MIN && link_out_is_backlogged(peer->out, 0)) return false;
-    /* Queued replies can no longer be canceled, so a huge batch waits as chunks do. */
-    if (batch->replied_bytes > CHUNK_BACKLOG_BYTES &&
-        link_out_bytes(peer->out) > CHUNK_BACKLOG_BYTES)
-        return false;
+    if (batch->replied_bytes > CHUNK_BACKLOG_BYTES && must_yield(c, peer, batch)) return false;
     char *all = mem_alloc(MEM_LOG, bytes), *at = all;
 
     if (all == NULL) return false;
@@ -172,6 +179,7 @@ static bool send_next_replies(struct submit_queue *queue, struct peer *peer,
         if (!slots[i].in_chunks) free_slot(&slots[i]);
     batch->n_replied += n;
     batch->replied_bytes += whole.len;
+    batch->sent_ms = LOAD_RELAXED(c->now_ms);
     return true;
 }
 
@@ -195,10 +203,11 @@ static void send_reply_chunk(const struct cluster *c, struct peer *peer,
         if (parts[1 + i].len > available) parts[1 + i].len = available;
         bytes += parts[1 + i].len;
     }
-    if (link_out_bytes(peer->out) > CHUNK_BACKLOG_BYTES || link_out_is_backlogged(peer->out, 0) ||
+    if (must_yield(c, peer, batch) || link_out_is_backlogged(peer->out, 0) ||
         !peer_send(peer, LINK_REPLY, LINK_CHANNEL_LARGE_REPLY, parts, 1 + n))
         return;
     reply_cut(reply, bytes);
+    batch->sent_ms = LOAD_RELAXED(c->now_ms);
     batch->chunk_offset += (uint32_t)bytes;
     if (reply_waiting(reply) > 0) return;
     free_slot(slot);
@@ -227,7 +236,7 @@ static bool send_replies(struct cluster *c, struct forwarded_batch *batch)
 
     if (waits && is_fenced(c, batch)) return false;
     while (waits && batch->n_replied < batch->n)
-        if (!link_accepts(peer->out, LINK_REPLY) || !send_next_replies(c->queue, peer, batch))
+        if (!link_accepts(peer->out, LINK_REPLY) || !send_next_replies(c, peer, batch))
             return false;
     for (; waits && batch->chunk_slot < batch->n; batch->chunk_slot++) {
         if (batch->slots[batch->chunk_slot].request == NULL) continue;

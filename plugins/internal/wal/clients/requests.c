@@ -172,7 +172,8 @@ void requests_done(struct loop *loop, struct pending_reply *request)
     /* A command that has waited is the first request. A later one may complete before it. */
     if (t != NULL && t->memory.since_ms != 0 && request == t->first) conn_memory_end_wait(t->conn);
     bool has_run = request->command != NULL && !pending_reply_would_block(request) &&
-                   !review_is_retry(request);
+                   !review_is_retry(request) &&
+                   (t != NULL || !pending_reply_starts_with(request, "-" REQUEST_ABANDONED));
 
     /* The latency includes the time for which a review delays the reply. */
     if (has_run && request->owner != NULL && request->reviewed != NULL)

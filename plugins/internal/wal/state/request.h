@@ -18,6 +18,7 @@ struct staged;
 
 #define REQUEST_LOADING "LOADING LoomCache is loading the dataset in memory"
 
+/* This replaces a reply that no client would read. The statistics do not count it. */
 #define REQUEST_ABANDONED "ERR the client no longer waits for this reply"
 #define REQUEST_REPLY_NOT_SENT                                                                     \
     REQUEST_REPLY_LOST "cannot be sent between nodes: the copies do not fit in "                   \
