@@ -71,20 +71,25 @@ def test_other_replies_do_not_starve_a_long_pipeline(scene, value_mib):
     """The links are so slow that the replies to single reads keep their queues long."""
     def read_until_done(other):
         while not done.is_set():
-            assert other.ask("GET", key) == value
-    value, done, place = random.randbytes(value_mib * MIB), threading.Event(), Network(scene, 1).all[0]
+            assert other.ask("GET", f"{{{key}}}small") == value[:MIB]
+            served.add(other)
+    value, place = random.randbytes(value_mib * MIB), Network(scene, 1).all[0]
+    done, served, readers = threading.Event(), set(), []
     with place:
         nodes = sharded.start_all(scene, storage__max_memory="1GiB", server__threads=1)
-        wire, others = nodes[0].wire(), [nodes[0].wire() for _ in range(24)]
+        # A batch that gets no reply for 10 s is sent again.
+        wire, others = nodes[0].wire(limit_s=9), [nodes[0].wire() for _ in range(24)]
         key = next(key for key in KEYS if wire.ask("CLUSTER", "KEYSLOT", key) in remote_slots(nodes[0]))
-        assert wire.ask("SET", key, value) == "OK"
+        assert wire.ask("SET", key, value) == wire.ask("SET", f"{{{key}}}small", value[:MIB]) == "OK"
         lines = ["qdisc add dev lo root handle 1: htb", "class add dev lo parent 1: classid 1:1 htb rate 400mbit",
                  *(f"filter add dev lo parent 1: protocol ip u32 match ip {end} {port + 10000} 0xffff flowid 1:1"
                    for port in nodes.cluster.ports for end in ("sport", "dport"))]
         subprocess.run(["tc", "-batch", "-"], input="\n".join(lines), text=True, check=True)
     with concurrent.futures.ThreadPoolExecutor(len(others)) as pool:
-        readers = [pool.submit(read_until_done, other) for other in others]
         try:
+            for other in others:  # Readers that began together would share one batch.
+                readers.append(pool.submit(read_until_done, other))
+                until(lambda: len(served) == len(readers), "the first reply to a reader")
             wire.send(command("GET", key) * (90 // value_mib))
             assert all(wire.reply() == value for _ in range(90 // value_mib))
         finally:
