@@ -10,7 +10,6 @@
 #include "plugins/common/pack.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/cluster/cache/cache_private.h"
-#include "plugins/internal/cluster/forwarding/scatter.h"
 #include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/transaction_log.h"
 #include "plugins/internal/wal/state/prefetch.h"
@@ -98,7 +97,7 @@ static uint32_t add_batch(struct cache_queue *q, uint32_t group)
         struct request *t = request_pop(&s->waiting.first);
 
         /* The large replies of a client that has gone would delay all requests behind them. */
-        if (scatter_is_abandoned(t) && t->transaction == NULL && command_only_reads(t->command)) {
+        if (request_is_abandoned(t) && t->transaction == NULL && command_only_reads(t->command)) {
             request_fail(q->queue, t, REQUEST_ABANDONED);
             continue;
         }

@@ -9,7 +9,6 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
-#include "plugins/internal/cluster/forwarding/scatter.h"
 #include "plugins/internal/wal/files/headroom.h"
 
 #define BATCHES_MAX 1024u /* Maximum number of batches in flight for one group. */
@@ -290,7 +289,7 @@ static bool learn_split(const struct group *group, const struct request *request
 /* The reply of a blocking command also tells this node to give up its place in the queue. */
 static bool is_unwanted(const struct request *request)
 {
-    return scatter_is_abandoned(request) && !(request->command->flags & COMMAND_BLOCKS);
+    return request_is_abandoned(request) && !(request->command->flags & COMMAND_BLOCKS);
 }
 
 /* read_replies() reads the replies to the next n requests of a batch. It returns false if the

@@ -78,6 +78,7 @@ static void adopt_part(struct scatter *scatter, uint32_t i, struct request *requ
     request->origin = REQUEST_OF_SCATTER;
     request->forget = scatter_forget;
     request->owner = &scatter->parts[i];
+    request->parent = scatter->parent;
     request_route(request, group);
 }
 
@@ -563,13 +564,6 @@ struct request *scatter_done(struct submit_queue *queue, struct request *request
     }
     scatter_free(scatter);
     return parent;
-}
-
-bool scatter_is_abandoned(const struct request *request)
-{
-    if (request->origin == REQUEST_OF_SCATTER && !request->logged)
-        request = ((const struct part *)request->owner)->scatter->parent;
-    return LOAD_RELAXED(request->is_abandoned);
 }
 
 void scatter_forget(struct request *request)

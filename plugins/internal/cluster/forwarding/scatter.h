@@ -70,9 +70,6 @@ void scatter_send_again(struct submit_queue *queue, struct request *request, uin
 struct request *scatter_done(struct submit_queue *queue, struct request *request);
 /* scatter_forget() is called when a part is freed unfinished because its submit queue is closed. */
 void scatter_forget(struct request *request);
-/* scatter_is_abandoned() returns true if no client waits for an unfinished request, or for the read
- * of which it is a part. [any-thread] */
-bool scatter_is_abandoned(const struct request *request);
 
 /* ---- for the commands of a transaction (divide.h) -------------------------------------------- */
 

@@ -65,8 +65,9 @@ struct request {
     /* Reference to the ACL permissions for the request's scripts, or NULL if they are
      * unrestricted. */
     struct permissions *permissions;
-    struct held *original; /* The command as the client sent it if is_rewritten, or NULL. */
-    struct blob **blobs;   /* References to the blobs of large arguments, or NULL. */
+    const struct request *parent; /* The request of which this is a part (scatter.c), or NULL. */
+    struct held *original;        /* The command as the client sent it if is_rewritten, or NULL. */
+    struct blob **blobs;          /* References to the blobs of large arguments, or NULL. */
     union {
         struct store_key key;
         struct request_script script;
@@ -196,6 +197,12 @@ static inline bool request_is_numbered(const struct request *request)
 static inline bool request_may_be_slow(const struct request *request)
 {
     return request->command != NULL && !(request->command->flags & COMMAND_FAST);
+}
+/* request_is_abandoned() returns true if no client waits for an unfinished request. [any-thread] */
+static inline bool request_is_abandoned(const struct request *request)
+{
+    while (request->parent != NULL) request = request->parent;
+    return LOAD_RELAXED(request->is_abandoned);
 }
 /* request_can_be_sent() returns true if there is memory to encode a request and to queue the
  * message. The receiver needs no more than that. */
