@@ -1,5 +1,6 @@
 """These tests check that the launcher understands the options of memcached, and the example config/memcached.ini."""
 import configparser
+import contextlib
 import os
 import pathlib
 import pwd
@@ -40,7 +41,10 @@ def exchange(port, requests, end=b"quit\r\n"):
 
 
 def listening_ports(pid):
-    sockets = {os.readlink(path) for path in pathlib.Path(f"/proc/{pid}/fd").iterdir()}
+    sockets = set()
+    for path in pathlib.Path(f"/proc/{pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):  # The node has just closed this descriptor.
+            sockets.add(os.readlink(path))
     rows = [line.split() for name in ("tcp", "tcp6") if (table := pathlib.Path("/proc/net", name)).exists()
             for line in table.read_text().splitlines()[1:]]
     return {int(row[1].split(":")[1], 16) for row in rows if row[3] == "0A" and f"socket:[{row[9]}]" in sockets}
