@@ -121,8 +121,8 @@ struct server {
     /* The atomic end time of CLIENT PAUSE, on the clock of clock_boot_ms(). No key expires before
      * then. */
     uint64_t paused_until_ms;
-    uint32_t stopping;  /* An atomic flag that is set when shutdown begins. */
-    uint32_t stop_save; /* An atomic flag that is set if the shutdown must take a snapshot. */
+    uint32_t stopping; /* An atomic flag that is set when shutdown begins. */
+    int32_t stop_save; /* It is 1 after SHUTDOWN SAVE and -1 after NOSAVE, and it is atomic. */
     /* An atomic flag that is set when MODULE_ATTACH is complete. The modules get ticks from then
      * on. */
     bool is_attached;

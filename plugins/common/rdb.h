@@ -33,9 +33,31 @@
 #define RDB_HEAD_MAX 10u /* The longest header is the type, 0x81 and a 64-bit length. */
 #define RDB_TAIL_BYTES 10u
 
+/* These definitions concern whole files. */
+#define RDB_FILE_HEADER_BYTES 9
+/* Versions from this one on are Valkey's, and their header begins with "VALKEY". */
+#define RDB_FILE_VALKEY 80
+enum rdb_opcode {
+    RDB_OPCODE_KEY_META = 243, /* Valkey uses this opcode for slots that are being imported. */
+    RDB_OPCODE_SLOT_INFO,
+    RDB_OPCODE_FUNCTION,
+    RDB_OPCODE_FUNCTION_DRAFT,
+    RDB_OPCODE_MODULE_AUX,
+    RDB_OPCODE_IDLE,
+    RDB_OPCODE_FREQUENCY,
+    RDB_OPCODE_AUX,
+    RDB_OPCODE_RESIZE,
+    RDB_OPCODE_EXPIRES_MS,
+    RDB_OPCODE_EXPIRES_S,
+    RDB_OPCODE_SELECT,
+    RDB_OPCODE_END
+};
+
 /* rdb_crc64() continues the checksum crc over more bytes. Start with crc 0. It takes at most about
  * 1 ns per byte. */
 uint64_t rdb_crc64(uint64_t crc, const void *at, size_t bytes);
+/* rdb_crc64_join() returns the checksum of two consecutive parts from those of each part. */
+uint64_t rdb_crc64_join(uint64_t first, uint64_t second, uint64_t second_bytes);
 
 /* rdb_dump_bytes() returns the buffer size that rdb_dump() needs for this value.
  *

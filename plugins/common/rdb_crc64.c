@@ -82,3 +82,23 @@ uint64_t rdb_crc64(uint64_t crc, const void *from, size_t bytes)
 #endif
     return crc_by_tables(crc, from, bytes);
 }
+
+/* multiply_polynomials() works modulo the CRC polynomial, in reflected bit order. */
+static uint64_t multiply_polynomials(uint64_t a, uint64_t b)
+{
+    uint64_t product = 0;
+
+    for (; a != 0; a <<= 1, b = (b >> 1) ^ ((b & 1) ? POLYNOMIAL_REFLECTED : 0))
+        if (a >> 63) product ^= b;
+    return product;
+}
+
+/* The checksum is linear, and each byte that follows multiplies it by x^8. */
+uint64_t rdb_crc64_join(uint64_t first, uint64_t second, uint64_t second_bytes)
+{
+    for (uint64_t power = 1ull << (63 - 8); second_bytes > 0; second_bytes >>= 1) {
+        if (second_bytes & 1) first = multiply_polynomials(first, power);
+        power = multiply_polynomials(power, power);
+    }
+    return first ^ second;
+}

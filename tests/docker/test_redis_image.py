@@ -8,8 +8,10 @@ import yaml
 import engine as engines
 from guide import commands
 from scene import TIMEOUT, Scene, docker, inspect, log_of
-from kit import launcher
+from kit import launcher, round_trip, valkey
+from kit.scene import free_port
 from kit.until import until
+from kit.wire import Closed, Wire
 
 pytestmark = [TIMEOUT, pytest.mark.slow]
 IMAGE = "loomcache:1.0-redis"
@@ -34,10 +36,15 @@ SERVICES = {
 }
 
 
-@pytest.fixture
-def compose(engine, image, tmp_path):
-    """Builds the image from the cached stage of the default image, and returns a function that runs Compose."""
+@pytest.fixture(scope="module")
+def redis_image(engine, image):
+    """Builds the image from the cached stage of the default image."""
     Scene(engine).build(next(line for line in commands("docker.md", "Replace a Redis container") if "build" in line))
+
+
+@pytest.fixture
+def compose(redis_image, tmp_path):
+    """Returns a function that runs Compose."""
     services = {name: {**service, "image": IMAGE, "healthcheck": {"test": service["healthcheck"], "interval": "1s",
                                                                   "retries": 60}} for name, service in SERVICES.items()}
     volumes = {"authentik": {}, "sentry": {}}
@@ -93,3 +100,32 @@ def test_services_keep_their_data(compose, tmp_path):
                        ("/redis-stack.conf", "Redis Stack")]:
         refused = docker("run", "--rm", "--tmpfs", path, IMAGE, ok=False)
         assert refused.returncode == 1 and name in refused.stderr
+
+
+@pytest.mark.parametrize("appendonly", ["no", "yes"])
+def test_from_redis_and_back(redis_image, tmp_path, appendonly):
+    """Redis and LoomCache take turns on one volume, and each is ended by docker stop. The image only provides the
+    system for the real Redis, which is mounted into it."""
+    name, port, expected = "loomcache-round-trip", free_port(), []
+    redis = ["-v", f"{valkey.recent('redis').parents[1]}:/redis:ro", IMAGE, "/redis/bin/redis-server"]
+
+    def connect():
+        try:
+            wire = Wire(port)
+            return wire if wire.ask("PING") == "PONG" else wire.close()
+        except (ConnectionError, Closed):
+            return None
+    for stage in range(1, 6):
+        is_redis = stage % 2 == 1
+        docker("run", "-d", "--name", name, "-p", f"127.0.0.1:{port}:6379", "-v", f"{tmp_path}:/data",
+               *(redis if is_redis else [IMAGE, "redis-server"]), "--appendonly", appendonly, "--protected-mode", "no")
+        try:
+            with until(connect, lambda: f"the server to start: {log_of(name)}", 60) as wire:
+                assert (b"loomcache" in wire.ask("INFO", "server").lower()) != is_redis
+                assert round_trip.read_all(wire, expiring_fields=True) == expected, stage
+                round_trip.write_stage(wire, stage, expiring_fields=True)
+                expected = round_trip.read_all(wire, expiring_fields=True)
+            docker("stop", name)
+            assert inspect(name, ".State.ExitCode") == 0, log_of(name)
+        finally:
+            docker("rm", "-f", name)

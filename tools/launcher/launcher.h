@@ -15,6 +15,8 @@
 
 /* ---- messages (main.c) ----------------------------------------------------------------------- */
 
+extern const char *launcher_name; /* The server that it stands in for, such as "valkey-server". */
+
 /* These functions write one line to standard error. They must never be given a secret. */
 void launcher_log(const char *format, ...) LOOM_PRINTF(1, 2);
 void launcher_fail(const char *format, ...) LOOM_PRINTF(1, 2) __attribute__((noreturn));

@@ -17,14 +17,14 @@ static const struct {
 } front_ends[] = {
     {"redis-server", redis_main}, {"valkey-server", redis_main}, {"memcached", memcached_main}};
 
-static const char *program_name = "loomcache-launcher";
+const char *launcher_name = "loomcache-launcher";
 
 LOOM_PRINTF(1, 0) static void print_line(const char *format, va_list args)
 {
     struct text line = {0};
 
     text_add_va(&line, format, args);
-    fprintf(stderr, "%s: %s\n", program_name, line.failed ? format : line.at);
+    fprintf(stderr, "%s: %s\n", launcher_name, line.failed ? format : line.at);
     text_free(&line);
 }
 
@@ -128,7 +128,7 @@ int main(int argc, char **argv)
             const char *slash = strrchr(argv[at], '/');
 
             if (strcmp(slash != NULL ? slash + 1 : argv[at], front_ends[i].name) != 0) continue;
-            program_name = front_ends[i].name;
+            launcher_name = front_ends[i].name;
             hide_arguments(argc - at - 1, argv + at + 1);
             front_ends[i].run(argc - at - 1, argv + at + 1);
         }

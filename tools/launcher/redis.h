@@ -3,11 +3,8 @@
 #ifndef TOOLS_LAUNCHER_REDIS_H
 #define TOOLS_LAUNCHER_REDIS_H
 
+#include "plugins/internal/common/redis_files.h"
 #include "tools/launcher/launcher.h"
-
-/* The node's data directory is inside Redis' dir. Its name must not depend on the configuration,
- * or a change of the configuration would import Redis' outdated files again. */
-#define REDIS_DATA_DIR "loomcache-data"
 
 /* A directive is one line of a redis.conf, or one option of the command line. */
 struct directive {
@@ -23,8 +20,9 @@ struct redis_config {
     const char *dbfilename, *appendfilename, *appenddirname;
     const char *appendonly, *aof_load_truncated, *daemonize, *protected_mode; /* "yes" or "no" */
     const char *supervised, *requirepass, *unixsocketperm;
-    const char *save; /* The rules, separated by spaces. */
-    bool has_own_save, saves_at_shutdown;
+    const char *save;           /* The rules, separated by spaces. */
+    const char *save_at_signal; /* "default", "save" or "nosave" */
+    bool has_own_save;
     struct directive bind;
     struct text ignored; /* The names of the ignored directives, each after " ". */
 };
@@ -73,9 +71,12 @@ void redis_translate_access(const struct redis_config *config, bool is_printed);
 
 /* redis_has_data() returns true if dir has data of LoomCache, or files that Redis would load. */
 bool redis_has_data(const struct redis_config *config);
-/* redis_prepare_data() imports the files of Redis if the data directory does not exist yet, and
- * otherwise verifies that they have not changed. It fails rather than let the node start without
- * existing data. The working directory must be dir. Cost: it reads all of these files. */
+/* redis_find_format() returns the server that is being replaced, "redis" or "valkey". The working
+ * directory must be dir. */
+const char *redis_find_format(const struct redis_config *config);
+/* redis_prepare_data() imports the files of Redis if the data directory does not exist yet, or if
+ * they have changed and may replace it. It fails rather than let the node ignore existing data.
+ * The working directory must be dir. Cost: it reads the originals that are still in place. */
 void redis_prepare_data(const struct redis_config *config);
 /* redis_import() loads an RDB file or an AOF into the new data directory `target`, through a node
  * that clients cannot reach. It returns when that node has stopped, and does not sync the files.

@@ -2,14 +2,12 @@
  * redis.h).
  *
  * The import fills PART_DIR, which is synced and then renamed. So the data directory exists only if
- * it is complete, and a start after a crash begins again. The files of Redis are only read.
- * docs/reference/file-formats.md specifies the record of the import. */
+ * it is complete, and a start after a crash begins again. The files of Redis are only read. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <ftw.h>
-#include <inttypes.h>
 #include <netinet/in.h>
 #include <stdlib.h>
 #include <sys/file.h>
@@ -17,13 +15,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define XXH_INLINE_ALL
-#include <xxhash.h>
-
 #include "plugins/internal/common/state_file.h"
 #include "tools/launcher/redis.h"
 
 #define PART_DIR REDIS_DATA_DIR ".part"
+#define REPLACED_DIR REDIS_DATA_DIR ".replaced"
+#define HEAD_BYTES 256 /* The auxiliary fields that name the author of an RDB file come first. */
 
 /* ---- finding the files ----------------------------------------------------------------------- */
 
@@ -37,6 +34,11 @@ static bool path_exists(const char *path)
     return true;
 }
 
+static bool uses_aof(const struct redis_config *config)
+{
+    return strcmp(config->appendonly, "yes") == 0;
+}
+
 static const char *manifest_of(const struct redis_config *config)
 {
     return launcher_format("%s/%s.manifest", config->appenddirname, config->appendfilename);
@@ -45,11 +47,9 @@ static const char *manifest_of(const struct redis_config *config)
 /* find_source() returns the file that Redis would load, relative to dir, or NULL. */
 static const char *find_source(const struct redis_config *config)
 {
-    bool uses_aof = strcmp(config->appendonly, "yes") == 0;
-
-    if (uses_aof && path_exists(redis_path(config, manifest_of(config))))
+    if (uses_aof(config) && path_exists(redis_path(config, manifest_of(config))))
         return manifest_of(config);
-    const char *file = uses_aof ? config->appendfilename : config->dbfilename;
+    const char *file = uses_aof(config) ? config->appendfilename : config->dbfilename;
 
     return path_exists(redis_path(config, file)) ? file : NULL; /* The name may be empty. */
 }
@@ -59,123 +59,162 @@ bool redis_has_data(const struct redis_config *config)
     return path_exists(redis_path(config, REDIS_DATA_DIR)) || find_source(config) != NULL;
 }
 
-/* list_directory() returns the sorted entries of a directory. A missing directory has none. */
-static size_t list_directory(const char *path, struct dirent ***ret)
+static struct text list_files(const struct redis_config *config)
 {
-    int n = scandir(path, ret, NULL, alphasort);
+    const struct redis_names names = {config->dbfilename, config->appendfilename,
+                                      config->appenddirname};
+    struct text list = {0};
+    struct error error;
 
-    if (n < 0 && errno != ENOENT && errno != ENOTDIR)
-        launcher_fail("cannot list %s: %s", path, strerror(errno));
-    return n < 0 ? 0 : (size_t)n;
+    if (redis_files_list(&names, &list, &error) != 0) launcher_fail("%s", error.text);
+    return list;
 }
 
-/* list_files() returns the existing files that Redis would load with appendonly yes or no. Each
- * name ends with a newline. */
-static char *list_files(const struct redis_config *config)
+static bool head_contains(const char *name, const char *text)
 {
-    const char *aof = config->appendfilename;
-    struct text names = {0};
-    struct dirent **entries = NULL;
-    size_t n = list_directory(config->appenddirname, &entries);
+    int fd = open(name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    char head[HEAD_BYTES];
+    ssize_t n = fd >= 0 ? read(fd, head, sizeof head) : 0;
 
-    if (path_exists(config->dbfilename)) text_add(&names, "%s\n", config->dbfilename);
-    if (path_exists(aof)) text_add(&names, "%s\n", aof);
-    for (size_t i = 0; i < n; i++)
-        if (strncmp(entries[i]->d_name, aof, strlen(aof)) == 0)
-            text_add(&names, "%s/%s\n", config->appenddirname, entries[i]->d_name);
-    return launcher_string(&names);
+    if (fd >= 0) close(fd);
+    return n > 0 && memmem(head, (size_t)n, text, strlen(text)) != NULL;
+}
+
+/* Valkey also runs under the name redis-server, and one image replaces both servers. */
+const char *redis_find_format(const struct redis_config *config)
+{
+    const struct text list = list_files(config);
+    bool is_valkey = strcmp(launcher_name, "valkey-server") == 0;
+
+    REDIS_FILES_EACH (name, &list) is_valkey |= head_contains(name, "\xfa\nvalkey-ver");
+    return is_valkey ? "valkey" : "redis";
 }
 
 /* ---- the record ------------------------------------------------------------------------------ */
 
-/* describe_file() returns the file's line of the record. It depends only on the name and the
- * content, so that a copy of the directory is still accepted. */
-static const char *describe_file(const char *name)
-{
-    static char block[1 << 18];
-    static XXH3_state_t state;
-    int fd = open(name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    uint64_t bytes = 0;
-    ssize_t n = -1;
-
-    XXH3_128bits_reset(&state);
-    while (fd >= 0 && (n = read(fd, block, sizeof block)) > 0) {
-        XXH3_128bits_update(&state, block, (size_t)n);
-        bytes += (uint64_t)n;
-    }
-    if (n < 0) launcher_fail("cannot read %s: %s", name, strerror(errno));
-    close(fd);
-    XXH128_hash_t hash = XXH3_128bits_digest(&state);
-
-    return launcher_format("file %016" PRIx64 "%016" PRIx64 " %" PRIu64 " %s\n", hash.high64,
-                           hash.low64, bytes, name);
-}
-
 static const char *make_record(const struct redis_config *config, const char *source)
 {
+    const struct text list = list_files(config);
     struct text record = {0};
-    char *names = list_files(config);
+    struct error error;
 
-    text_add(&record, "source %s\n", source);
-    while (*names != '\0') text_add(&record, "%s", describe_file(strsep(&names, "\n")));
+    text_add(&record, "source %s\n", find_source(config) != NULL ? find_source(config) : source);
+    REDIS_FILES_EACH (name, &list)
+        if (redis_files_add_original(&record, name, &error) != 0) launcher_fail("%s", error.text);
     return launcher_string(&record);
 }
 
-/* read_record() returns the body of the state file `imported`, or "" if there is none. */
+/* read_record() returns the body of the state file `redis-files`, or "" if there is none. */
 static const char *read_record(const struct redis_config *config)
 {
     struct text record;
     struct error error;
 
-    if (state_file_read(disk_real(), redis_path(config, REDIS_DATA_DIR), STATE_FILE_IMPORTED,
+    if (state_file_read(disk_real(), redis_path(config, REDIS_DATA_DIR), STATE_FILE_REDIS_FILES,
                         &record, &error) < 0)
         launcher_fail("%s", error.text);
     return launcher_string(&record);
 }
 
-static void fail_diverged(const struct redis_config *config, const char *name, const char *why)
+static enum redis_file_kind classify_file(const char *record, const char *name)
 {
-    launcher_fail("cannot start: %s %s, so it may have data that LoomCache lacks. To keep the data "
-                  "of LoomCache, move the files of Redis out of %s. To replace it with the data of "
-                  "Redis, move " REDIS_DATA_DIR " out of that directory",
-                  redis_path(config, name), why, config->dir);
+    struct error error;
+    int kind = redis_files_classify(slice_of_text(record), name, NULL, &error);
+
+    if (kind < 0) launcher_fail("%s", error.text);
+    return (enum redis_file_kind)kind;
 }
+
+/* ---- later starts ---------------------------------------------------------------------------- */
 
 /* Redis servers can share a dir if their files have different names, as the instances of Debian's
  * redis-server@.service do. They must not share the data directory. */
-static void check_same_server(const struct redis_config *config, const char *names,
+static void check_same_server(const struct redis_config *config, const struct text *list,
                               struct loom_slice record)
 {
     if (!slice_take(&record, "source ")) return;
     struct loom_slice line = slice_cut(&record, '\n');
-    const char *imported = launcher_format("%.*s", (int)line.len, line.data);
+    const char *own = launcher_format("%.*s", (int)line.len, line.data);
 
-    if (path_exists(imported) &&
-        strstr(launcher_format("\n%s", names), launcher_format("\n%s\n", imported)) == NULL)
-        launcher_fail("cannot start: %s was imported from %s, which this configuration does not "
-                      "name. If that file belongs to another server, give each server its own dir. "
+    REDIS_FILES_EACH (name, list)
+        if (strcmp(name, own) == 0) return;
+    if (path_exists(own))
+        launcher_fail("cannot start: %s belongs to %s, which this configuration does not name. If "
+                      "that file belongs to another server, give each server its own dir. "
                       "Otherwise move the file out of %s",
-                      redis_path(config, REDIS_DATA_DIR), imported, config->dir);
+                      redis_path(config, REDIS_DATA_DIR), own, config->dir);
 }
 
-/* verify_files() accepts that files are missing, because the operator may delete them. */
-static void verify_files(const struct redis_config *config, const char *source)
+static bool is_part_of(const char *source, const char *name)
 {
-    char *names = list_files(config);
-    const char *record = read_record(config);
+    return source != NULL && (strcmp(source, name) == 0 ||
+                              (strchr(source, '/') != NULL && strchr(name, '/') != NULL));
+}
 
-    check_same_server(config, names, slice_of_text(record));
-    while (*names != '\0') {
-        const char *name = strsep(&names, "\n");
+/* find_newer_source() returns the file to import because the WAL does not outrank it, or NULL. A
+ * changed RDB file counts even with appendonly yes, because it is a restore. Missing files are
+ * accepted, because the operator may delete them. */
+static const char *find_newer_source(const struct redis_config *config)
+{
+    const struct text list = list_files(config);
+    const char *record = read_record(config), *source = find_source(config), *stray = NULL;
+    bool has_new_rdb = false;
 
-        if (*record == '\0') fail_diverged(config, name, "was never imported into " REDIS_DATA_DIR);
-        if (strstr(record, launcher_format("\n%s", describe_file(name))) == NULL)
-            fail_diverged(config, name, "has changed or appeared since LoomCache first started");
+    check_same_server(config, &list, slice_of_text(record));
+    REDIS_FILES_EACH (name, &list) {
+        enum redis_file_kind kind = classify_file(record, name);
+        /* An AOF is usually newer than the RDB file that was imported in its place. */
+        bool was_skipped =
+            kind == REDIS_FILE_ORIGINAL && uses_aof(config) && is_part_of(source, name) &&
+            !slice_begins(slice_of_text(record), launcher_format("source %s\n", source));
+
+        if (was_skipped)
+            launcher_fail(
+                "cannot start: %s is not the file that was imported. To keep the data of "
+                "LoomCache, move the append-only file out of %s. To import it, move " REDIS_DATA_DIR
+                " out of that directory",
+                redis_path(config, source), config->dir);
+        if (kind != REDIS_FILE_FOREIGN) continue;
+        if (is_part_of(source, name)) return source;
+        if (strcmp(name, config->dbfilename) == 0) has_new_rdb = true;
+        else stray = name;
     }
-    /* An AOF is usually newer than the RDB file that was imported in its place. */
-    if (source != NULL && strcmp(config->appendonly, "yes") == 0 &&
-        !slice_begins(slice_of_text(record), launcher_format("source %s\n", source)))
-        fail_diverged(config, source, "is not the file that was imported");
+    if (stray != NULL)
+        launcher_fail("cannot start: %s has changed or appeared, but Redis would not load it with "
+                      "this configuration. Start with the directives that load it, or move it out "
+                      "of %s",
+                      redis_path(config, stray), config->dir);
+    return has_new_rdb ? config->dbfilename : NULL;
+}
+
+static const char *quote_for_shell(const char *word)
+{
+    struct text quoted = {0};
+
+    for (const char *at = word; *at != '\0'; at++)
+        text_add(&quoted, "%s%c", strchr(" !\"#$&'()*;<>?[\\]`{|}", *at) != NULL ? "\\" : "", *at);
+    return launcher_string(&quoted);
+}
+
+/* check_replaceable() fails unless the data directory may be replaced with the data of `source`.
+ * It returns the directory's lock. */
+static int check_replaceable(const struct redis_config *config, const char *source)
+{
+    const char *marker = redis_path(config, REDIS_DATA_DIR "/" REDIS_REPLACEABLE);
+    int pid = 0;
+
+    if (!path_exists(marker))
+        launcher_fail(
+            "cannot start: %s has changed or appeared, but " REDIS_DATA_DIR " may have "
+            "writes that no dump has. To load that file instead, run `touch %s` and "
+            "start again. To keep the data of LoomCache, move the files of Redis out of %s",
+            redis_path(config, source), quote_for_shell(marker), config->dir);
+    int lock = disk_lock(REDIS_DATA_DIR, &pid);
+
+    if (lock == -EWOULDBLOCK)
+        launcher_fail("cannot start: process %d uses %s", pid, redis_path(config, REDIS_DATA_DIR));
+    if (lock < 0) launcher_fail("cannot lock " REDIS_DATA_DIR ": %s", strerror(-lock));
+    return lock;
 }
 
 /* ---- the first start ------------------------------------------------------------------------- */
@@ -186,6 +225,26 @@ static bool looks_like_data(const char *name)
     return fnmatch("*.rdb", name, 0) == 0 || fnmatch("*.aof*", name, 0) == 0;
 }
 
+static const char *command_to_load_rdb(const struct redis_config *config)
+{
+    return launcher_format("ln -f %s %s", quote_for_shell(redis_path(config, config->dbfilename)),
+                           quote_for_shell(redis_path(config, config->appendfilename)));
+}
+
+/* A dump has both names. If they differ, then one of them has been restored. */
+static void check_names_agree(const struct redis_config *config, const char *source)
+{
+    struct text aof = {0};
+
+    if (strcmp(source, config->appendfilename) != 0 || !head_contains(source, REDIS_AUX_DUMP) ||
+        !path_exists(config->dbfilename) || redis_files_add_dump(&aof, source, false, NULL) != 0 ||
+        classify_file(launcher_string(&aof), config->dbfilename) == REDIS_FILE_DUMP)
+        return;
+    launcher_fail("cannot start: %s differs from %s, which Redis would load. To load the former, "
+                  "run `%s` and start again. Otherwise move it out of %s",
+                  config->dbfilename, source, command_to_load_rdb(config), config->dir);
+}
+
 /* check_nothing_is_left() runs before the node starts empty. Redis would start empty too, but that
  * is nearly always a mistake. */
 static void check_nothing_is_left(const struct redis_config *config)
@@ -193,18 +252,24 @@ static void check_nothing_is_left(const struct redis_config *config)
     struct redis_config usual = {.dbfilename = "dump.rdb",
                                  .appendfilename = "appendonly.aof",
                                  .appenddirname = "appendonlydir"};
-    char *names = launcher_format("%s%s", list_files(config), list_files(&usual));
+    const struct text own = list_files(config), list = own.used > 0 ? own : list_files(&usual);
     struct dirent **entries = NULL;
 
-    if (*names != '\0')
+    if (list.used > 0 && uses_aof(config) && list.used == strlen(config->dbfilename) + 1 &&
+        strcmp(list.at, config->dbfilename) == 0)
+        launcher_fail(
+            "cannot start empty beside old data: Redis would not load %s with appendonly "
+            "yes. To load it, run `%s` and start again. To start empty, move it out of %s",
+            list.at, command_to_load_rdb(config), config->dir);
+    if (list.used > 0)
         launcher_fail("cannot start empty beside old data: Redis would not load %s with appendonly "
                       "%s, dbfilename %s, appenddirname %s and appendfilename %s. To import that "
                       "data, start once with the directives that load it. To start empty, move it "
                       "out of %s",
-                      strsep(&names, "\n"), config->appendonly, config->dbfilename,
-                      config->appenddirname, config->appendfilename, config->dir);
+                      list.at, config->appendonly, config->dbfilename, config->appenddirname,
+                      config->appendfilename, config->dir);
     /* A file with another name may belong to another server. */
-    for (size_t i = 0, n = list_directory(".", &entries); i < n; i++) {
+    for (int i = 0, n = scandir(".", &entries, NULL, alphasort); i < n; i++) {
         const char *name = entries[i]->d_name;
 
         if (looks_like_data(name) ||
@@ -220,7 +285,7 @@ static int remove_entry(const char *path, const struct stat *about, int type, st
     return remove(path);
 }
 
-static void remove_part_dir(void) { nftw(PART_DIR, remove_entry, 8, FTW_DEPTH | FTW_PHYS); }
+static void remove_tree(const char *path) { nftw(path, remove_entry, 8, FTW_DEPTH | FTW_PHYS); }
 
 static int sync_entry(const char *path, const struct stat *about, int type, struct FTW *walk)
 {
@@ -231,12 +296,25 @@ static int sync_entry(const char *path, const struct stat *about, int type, stru
     return rc;
 }
 
+/* Only the data that were replaced last are kept, which is more than Redis would keep. The exchange
+ * leaves no moment without a data directory, but not every file system has it. */
+static int rename_part_dir(void)
+{
+    if (!path_exists(REDIS_DATA_DIR)) return rename(PART_DIR, REDIS_DATA_DIR);
+    remove_tree(REPLACED_DIR);
+    launcher_log("the previous data are kept in " REPLACED_DIR " until the next restore");
+    if (renameat2(AT_FDCWD, PART_DIR, AT_FDCWD, REDIS_DATA_DIR, RENAME_EXCHANGE) == 0)
+        return rename(PART_DIR, REPLACED_DIR);
+    return rename(REDIS_DATA_DIR, REPLACED_DIR) != 0 ? -1 : rename(PART_DIR, REDIS_DATA_DIR);
+}
+
 static void publish_import(const struct redis_config *config, const char *record)
 {
-    errno =
-        -state_file_write(disk_real(), PART_DIR, STATE_FILE_IMPORTED, slice_of_text(record), NULL);
-    if (errno != 0 || nftw(PART_DIR, sync_entry, 8, FTW_DEPTH | FTW_PHYS) != 0 ||
-        rename(PART_DIR, REDIS_DATA_DIR) != 0 || sync_entry(".", NULL, 0, NULL) != 0)
+    errno = -state_file_write(disk_real(), PART_DIR, STATE_FILE_REDIS_FILES, slice_of_text(record),
+                              NULL);
+    if (errno != 0 || redis_files_mark(PART_DIR, NULL) != 0 ||
+        nftw(PART_DIR, sync_entry, 8, FTW_DEPTH | FTW_PHYS) != 0 || rename_part_dir() != 0 ||
+        sync_entry(".", NULL, 0, NULL) != 0)
         launcher_fail("cannot store the imported data in %s: %s", config->dir, strerror(errno));
 }
 
@@ -256,15 +334,17 @@ static void check_port_is_free(const char *port)
 
 static void import_once(const struct redis_config *config, const char *source)
 {
-    bool uses_aof = strcmp(config->appendonly, "yes") == 0;
+    bool is_aof = strcmp(source, config->dbfilename) != 0;
 
     check_port_is_free(settings_get("server.port"));
     check_port_is_free(settings_get("tls.port"));
-    if (uses_aof && strcmp(config->aof_load_truncated, "no") == 0)
+    if (is_aof && !head_contains(source, REDIS_AUX_DUMP) &&
+        strcmp(config->aof_load_truncated, "no") == 0)
         launcher_fail("cannot import %s with aof-load-truncated no, because the import accepts a "
                       "truncated file. Run redis-check-aof, and start once with the value yes",
                       source);
-    if (!uses_aof && (path_exists(manifest_of(config)) || path_exists(config->appendfilename)))
+    if (!uses_aof(config) &&
+        (path_exists(manifest_of(config)) || path_exists(config->appendfilename)))
         launcher_log(
             "warning: the append-only file in %s is not imported, because appendonly is no",
             config->dir);
@@ -272,15 +352,15 @@ static void import_once(const struct redis_config *config, const char *source)
                  redis_path(config, source));
     const char *record = make_record(config, source);
 
-    remove_part_dir();
+    remove_tree(PART_DIR);
     if (mkdir(PART_DIR, 0700) != 0)
         launcher_fail("cannot create %s: %s", redis_path(config, PART_DIR), strerror(errno));
     /* A later command of an append-only file would make an evicted key return incomplete. */
-    const char *policy = uses_aof ? "noeviction" : getenv("LOOMCACHE_EVICTION_POLICY");
+    const char *policy = is_aof ? "noeviction" : getenv("LOOMCACHE_EVICTION_POLICY");
 
     if (policy == NULL) policy = settings_get("eviction.policy");
     if (!redis_import(redis_path(config, source), PART_DIR, policy)) {
-        remove_part_dir(); /* Redis may need the space. */
+        remove_tree(PART_DIR); /* Redis may need the space. */
         launcher_fail("cannot start: the import of %s failed for the reason above. The files of "
                       "Redis are unchanged, so Redis can still run. If a key or a command is not "
                       "supported, delete that key in Redis, and run SAVE and BGREWRITEAOF there",
@@ -306,22 +386,41 @@ static int lock_dir(const struct redis_config *config)
     return fd;
 }
 
+static void replace_if_changed(const struct redis_config *config)
+{
+    const char *source = find_newer_source(config);
+
+    if (source != NULL) {
+        int lock = check_replaceable(config, source);
+
+        launcher_log("%s has changed, and replaces the data of LoomCache", source);
+        import_once(config, source);
+        disk_unlock(lock);
+    } else if (find_source(config) != NULL && !path_exists(REDIS_DATA_DIR "/" REDIS_REPLACEABLE)) {
+        launcher_log("loading " REDIS_DATA_DIR ", which may be newer than %s. To load that file "
+                     "instead, move " REDIS_DATA_DIR " out of %s",
+                     find_source(config), config->dir);
+    }
+}
+
 void redis_prepare_data(const struct redis_config *config)
 {
     const char *names = launcher_format("%s%s%s", config->dbfilename, config->appendfilename,
                                         config->appenddirname);
 
     if (*config->appendfilename == '\0' || *config->appenddirname == '\0' ||
-        strchr(names, '\n') != NULL)
+        strpbrk(names, "\n/") != NULL)
         launcher_fail("invalid dbfilename, appendfilename or appenddirname: expected a file name");
     const char *source = find_source(config);
-    int lock = source != NULL && !path_exists(REDIS_DATA_DIR) ? lock_dir(config) : -1;
+    int lock = source != NULL || path_exists(REDIS_DATA_DIR) ? lock_dir(config) : -1;
 
-    if (path_exists(REDIS_DATA_DIR)) verify_files(config, source);
-    else if (source != NULL) import_once(config, source);
-    else check_nothing_is_left(config);
+    if (path_exists(REDIS_DATA_DIR)) {
+        replace_if_changed(config);
+    } else if (source != NULL) {
+        check_names_agree(config, source);
+        import_once(config, source);
+    } else {
+        check_nothing_is_left(config);
+    }
     if (lock >= 0) close(lock);
-    if (source != NULL)
-        launcher_log("warning: %s is no longer updated, not even by SAVE. Back up %s instead",
-                     source, redis_path(config, REDIS_DATA_DIR));
 }

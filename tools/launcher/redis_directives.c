@@ -113,7 +113,9 @@ static void apply_shutdown(struct redis_config *config, struct directive *direct
         const char *mode = parse_choice(
             directive->values[i], "default save nosave now force safe failover", directive->origin);
 
-        config->saves_at_shutdown |= strcmp(mode, "save") == 0;
+        /* The node has one mode for both signals, and saving is the safer one. */
+        if (strstr(mode, "save") != NULL && strcmp(config->save_at_signal, "save") != 0)
+            config->save_at_signal = mode;
     }
 }
 

@@ -54,6 +54,7 @@ static void set_defaults(struct redis_config *config)
         .requirepass = "",
         .unixsocketperm = "0",
         .save = "3600 1 300 100 60 10000",
+        .save_at_signal = "default",
         .bind = {DEFAULT, "bind", addresses, 2}};
     if (config->dir == NULL)
         launcher_fail("cannot find the working directory: %s", strerror(errno));
@@ -134,7 +135,7 @@ static void refuse_overrides(void)
 static void translate_persistence(const struct redis_config *config)
 {
     bool is_wanted = *config->save != '\0' || strcmp(config->appendonly, "yes") == 0 ||
-                     config->saves_at_shutdown;
+                     strcmp(config->save_at_signal, "save") == 0;
 
     /* Redis loads its data even if it saves none. A node can load only from a data directory. */
     if (!is_wanted && !redis_has_data(config)) {
@@ -156,6 +157,10 @@ static void translate_process(const struct redis_config *config)
     settings_put("acl.storage", "config", "user");
     settings_put("launcher.save", config->save, "save");
     settings_put("launcher.appendonly", config->appendonly, "appendonly");
+    settings_put("launcher.save_at_signal", config->save_at_signal, "shutdown-on-sigterm");
+    settings_put("launcher.dbfilename", config->dbfilename, "dbfilename");
+    settings_put("launcher.appendfilename", config->appendfilename, "appendfilename");
+    settings_put("launcher.appenddirname", config->appenddirname, "appenddirname");
     if (strcmp(config->daemonize, "no") == 0 || is_supervised) return;
     settings_put("launcher.daemonize", "true", "daemonize");
     if (settings_get("launcher.pid_file") == NULL)
@@ -196,6 +201,7 @@ void redis_main(int argc, char **argv)
     translate_process(&config);
     if (chdir(config.dir) != 0)
         launcher_fail("cannot change to dir %s: %s", config.dir, strerror(errno));
+    settings_put("launcher.format", redis_find_format(&config), DEFAULT);
     const char *ini_path = node_check(), *log_file = settings_get("log.file");
 
     redis_prepare_data(&config);

@@ -17,6 +17,7 @@ enum {
     RDB_HASH_METADATA = 24,
     RDB_HASH_LISTPACK_EX = 25
 };
+#define RDB_VERSION_REDIS_7_4 12
 #define RDB_VERSION_VALKEY_9 80
 #define RDB_NO_TIME UINT64_MAX
 
@@ -35,18 +36,28 @@ static int hashes_dump(struct loom_call *call, struct loom_writer *to)
     int rc = hashes_open(&hash, call);
 
     if (rc != 0) return rc;
-    bool with_times = collection_count(&hash.all, HASH_QUEUE) > hashes_expired(&hash);
-    rdb_write_byte(to, with_times ? RDB_HASH_VALKEY : RDB_HASH);
+    uint64_t n_expired = hashes_expired(&hash);
+    bool with_times = collection_seek(&hash.all, HASH_QUEUE, n_expired, &at);
+    bool is_file = call->argc > 2;
+    bool for_redis =
+        with_times && is_file && loom_slice_equal(call->argv[2], loom_slice_of("redis", 5));
+    /* A file has the times of the system clock. */
+    uint64_t skew_ms = is_file ? (uint64_t)loom_clock_skew_ms(call) : 0;
+    uint64_t earliest_ms = with_times ? at.element.order : 0;
+
+    rdb_write_byte(to, for_redis ? RDB_HASH_METADATA : with_times ? RDB_HASH_VALKEY : RDB_HASH);
+    if (for_redis) rdb_write_little(to, earliest_ms - skew_ms, 8);
     rdb_write_length(to, hashes_count(&hash));
     for (collection_seek(&hash.all, HASH_VALUES, 0, &at); at.valid; cursor_next(&at)) {
         uint64_t ms = hash.has_times ? hashes_time_of(&hash.all, &at.element) : 0;
 
         if (ms != 0 && ms <= call->now_ms) continue;
+        if (for_redis) rdb_write_length(to, ms != 0 ? ms - earliest_ms + 1 : 0);
         rdb_write_string(to, at.element.name);
         rdb_write_string(to, at.element.value);
-        if (with_times) rdb_write_little(to, ms != 0 ? ms : RDB_NO_TIME, 8);
+        if (with_times && !for_redis) rdb_write_little(to, ms != 0 ? ms - skew_ms : RDB_NO_TIME, 8);
     }
-    return with_times ? RDB_VERSION_VALKEY_9 : 1;
+    return for_redis ? RDB_VERSION_REDIS_7_4 : with_times ? RDB_VERSION_VALKEY_9 : 1;
 }
 
 /* The state of a RESTORE, which reads a payload into a new hash. */

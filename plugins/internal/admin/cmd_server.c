@@ -7,6 +7,7 @@
 #include "plugins/internal/admin/introspect.h"
 #include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/common/reply_helpers.h"
+#include "plugins/internal/wal/dump_api.h"
 
 static void run_time(struct call *call)
 {
@@ -30,13 +31,15 @@ static void run_lolwut(struct call *call)
 /* On success there is no reply. The connection closes, as Redis clients expect. */
 static void run_shutdown(struct call *call)
 {
-    bool save = false, no_save = false, cancel = false, unknown = false;
+    bool save = false, no_save = false, cancel = false, force = false, unknown = false;
+    const struct dump_service *dumps = dump_service_of(server_of(call));
 
     for (uint32_t i = 1; i < call->argc; i++) {
         if (slice_is(call->argv[i], "save")) save = true;
         else if (slice_is(call->argv[i], "nosave")) no_save = true;
         else if (slice_is(call->argv[i], "abort")) cancel = true;
-        else unknown |= !slice_is(call->argv[i], "now") && !slice_is(call->argv[i], "force");
+        else if (slice_is(call->argv[i], "force")) force = true;
+        else unknown |= !slice_is(call->argv[i], "now");
     }
     if (unknown || (save && no_save) || (cancel && call->argc > 2)) {
         call_syntax_error(call);
@@ -46,11 +49,12 @@ static void run_shutdown(struct call *call)
         call_error(call, "No shutdown in progress.");
         return;
     }
-    if (save && server_of(call)->wal_node == NULL) {
+    if (dumps != NULL && dumps->shut_down(call, save - no_save, force)) return;
+    if (save && dumps == NULL && server_of(call)->wal_node == NULL) {
         call_error(call, "SHUTDOWN SAVE failed: persistence is off (server.persistence_enabled)");
         return;
     }
-    STORE_RELAXED(server_of(call)->stop_save, save);
+    STORE_RELAXED(server_of(call)->stop_save, save - no_save);
     server_stop(server_of(call), "SHUTDOWN command");
     call->session->close_after_reply = true;
 }

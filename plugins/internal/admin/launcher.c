@@ -8,7 +8,8 @@
 #include "plugins/internal/admin/admin.h"
 
 struct launcher_config {
-    const char *save, *pid_file;
+    const char *save, *pid_file, *dbfilename, *appendfilename, *appenddirname;
+    uint32_t format, save_at_signal;
     bool appendonly, daemonize;
     uint32_t debug, module; /* Each is an enum protection. */
 };
@@ -29,13 +30,24 @@ static int verify_save(const struct option_value *value, struct error *error)
 static int check_launcher_config(const struct config *config, struct error *error);
 
 #define CONFIG_VALUES struct launcher_config
-/* The WAL is at least as durable as any value of save and appendonly, so they are only stored. */
+/* The plugin rdb reads the settings that concern the files of Redis. */
 static const struct config_def launcher_settings[] = {
     CONFIG_DEF("launcher", "save", STR, save, "", 0, 1024, "Redis' save.", .verify = verify_save,
                .apply = config_read_on_use, .redis = "save",
                .option.flags = LOOM_OPTION_UNPROTECTED),
     CONFIG_DEF("launcher", "appendonly", BOOL, appendonly, "false", 0, 0, "Redis' appendonly.",
                .apply = config_read_on_use, .redis = "appendonly"),
+    CONFIG_DEF("launcher", "dbfilename", STR, dbfilename, "", 0, 200, "Redis' dbfilename.",
+               .redis = "dbfilename"),
+    CONFIG_DEF("launcher", "appendfilename", STR, appendfilename, "", 0, 200,
+               "Redis' appendfilename.", .redis = "appendfilename"),
+    CONFIG_DEF("launcher", "appenddirname", STR, appenddirname, "", 0, 200, "Redis' appenddirname.",
+               .redis = "appenddirname"),
+    CONFIG_DEF("launcher", "format", CHOICE, format, "redis", 0, 0, "The server that was replaced.",
+               .option.choices = (const char *const[]){"redis", "valkey", NULL}),
+    CONFIG_DEF("launcher", "save_at_signal", CHOICE, save_at_signal, "default", 0, 0,
+               "Redis' shutdown-on-sigterm.",
+               .option.choices = (const char *const[]){"default", "save", "nosave", NULL}),
     CONFIG_DEF("launcher", "pid_file", STR, pid_file, "", 0, 2048, "Redis' pidfile.",
                .redis = "pidfile"),
     CONFIG_DEF("launcher", "daemonize", BOOL, daemonize, "false", 0, 0, "Redis' daemonize."),
@@ -68,7 +80,7 @@ static int check_launcher_config(const struct config *config, struct error *erro
 {
     const struct launcher_config *own = launcher_config_of(config);
 
-    if (config->server.persistence_enabled || (!own->appendonly && *own->save == '\0')) return 0;
+    if (config->server.persistence_enabled || !own->appendonly) return 0;
     return error_set(error, LOOM_E_CONFIG,
                      "persistence cannot be turned on at run time. Restart with this directive");
 }

@@ -49,7 +49,7 @@ static const struct state_file_def state_file_defs[STATE_FILE_COUNT] = {
     [STATE_FILE_RESTORED] = {"restored", 1, MARKER},
     [STATE_FILE_SET_ASIDE] = {"set-aside-requested", 2, .remedy =
         "If the node was rejoining its cluster, empty the directory. Otherwise delete the file"},
-    [STATE_FILE_IMPORTED] = {"imported", 2, .remedy =
+    [STATE_FILE_REDIS_FILES] = {"redis-files", 1, .remedy =
         "To keep the present data, move this file and any files of Redis elsewhere"},
 };
 /* clang-format on */

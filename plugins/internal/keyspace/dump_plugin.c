@@ -48,32 +48,41 @@ static int dump_chunks(const struct object *object, struct loom_writer *to)
     return chunk.failed ? LOOM_E_NOMEM : 0;
 }
 
+int dump_plugin_encode(const struct loom_type *type, const struct object *object,
+                       struct loom_slice packed, struct loom_writer *to)
+{
+    char metadata[METADATA_BYTES] = {(char)type->version, object != NULL};
+    int rc = 0;
+
+    le_put(metadata + 2, object != NULL ? object->ends_ms : 0, 8);
+    to->write(to, RDB_PLUGIN_HEAD, RDB_PLUGIN_HEAD_BYTES - 1);
+    put_tagged_string(to, types_id(type).data, types_id(type).len);
+    put_tagged_string(to, metadata, sizeof metadata);
+    if (object != NULL) rc = dump_chunks(object, to);
+    else put_tagged_string(to, packed.data, packed.len);
+    to->write(to, &(char){TAG_END}, 1);
+    return rc;
+}
+
 int dump_plugin_value(struct call *call, const struct loom_type *type, struct loom_writer *to)
 {
     loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
     const struct object *object = entry_type(e) == ENTRY_TYPE_OBJECT ? object_of(e) : NULL;
-    char metadata[METADATA_BYTES] = {(char)type->version, object != NULL};
     struct value_view view;
     int rc;
 
     if (object == NULL && type->validate == NULL) {
         call_error(call, REPLY_CANNOT_DUMP "%s: %s", type->name,
-                   strcmp(type->name, SOURCE_STATE_TYPE) == 0
-                       ? SOURCE_STATE_IS_PRIVATE
-                       : "RESTORE could not validate it. Add validate() to the type");
+                   strcmp(type->name, SOURCE_STATE_TYPE) == 0 ? SOURCE_STATE_IS_PRIVATE
+                                                              : DUMP_NEEDS_VALIDATE);
         return LOOM_E_UNSUPPORTED;
     }
-    le_put(metadata + 2, object != NULL ? object->ends_ms : 0, 8);
-    to->write(to, RDB_PLUGIN_HEAD, RDB_PLUGIN_HEAD_BYTES - 1);
-    put_tagged_string(to, types_id(type).data, types_id(type).len);
-    put_tagged_string(to, metadata, sizeof metadata);
     if (object != NULL) {
-        rc = dump_chunks(object, to);
+        rc = dump_plugin_encode(type, object, slice_of(NULL, 0), to);
     } else if ((rc = value_read(call->keys[0].partition, e, &view)) == 0) {
-        put_tagged_string(to, view.at, view.bytes);
+        rc = dump_plugin_encode(type, NULL, slice_of(view.at, view.bytes), to);
         value_release(&view);
     }
-    to->write(to, &(char){TAG_END}, 1);
     if (rc != 0) call_failed(call, rc);
     return rc;
 }

@@ -8,6 +8,7 @@
 #define PLUGINS_INTERNAL_KEYSPACE_KEYSPACE_H
 
 #include "core/command/command.h"
+#include "core/store/object.h"
 #include "core/store/pool.h"
 
 extern const struct command keyspace_key_commands[];
@@ -37,11 +38,31 @@ const char *command_encoding(struct call *call, loom_entry *e);
 /* These functions implement DUMP and RESTORE for key 0 if its type has no dump(). `rdb` begins with
  * RDB_PLUGIN_HEAD. On failure, they write an error reply and return a negative code. */
 int dump_plugin_value(struct call *call, const struct loom_type *type, struct loom_writer *to);
+/* dump_plugin_encode() is the part of dump_plugin_value() that needs no lock. `packed` counts if
+ * object is NULL. It returns 0 or LOOM_E_NOMEM. */
+int dump_plugin_encode(const struct loom_type *type, const struct object *object,
+                       struct loom_slice packed, struct loom_writer *to);
+#define DUMP_NEEDS_VALIDATE "RESTORE could not validate it. Add validate() to the type"
 enum payload_use {
     PAYLOAD_OF_DUMP,
     PAYLOAD_OF_BACKUP, /* Types with dump() are accepted too. */
     PAYLOAD_APPENDED   /* The same, and the chunks continue the key's object. */
 };
 int restore_plugin_value(struct call *call, struct loom_slice rdb, enum payload_use use);
+
+/* A value other than a string, of which the caller has a reference or a copy. */
+struct detached_value {
+    struct store *store;
+    struct loom_slice name;
+    const struct loom_type *type;
+    const struct object *object; /* NULL if the value is in `packed`. */
+    struct loom_slice packed;
+    uint64_t expires_ms, now_ms; /* The node's clock is skew_ms ahead of the system's. */
+    int64_t skew_ms;
+    const char *server; /* The server that should be able to load it: "redis" or "valkey". */
+};
+/* dump_detached() writes the value as DUMP does, without the trailer. It returns the oldest RDB
+ * version that has the encoding, or a negative code. Thread: any, without a lock. */
+int dump_detached(const struct detached_value *value, struct loom_writer *to, struct error *error);
 
 #endif

@@ -41,16 +41,24 @@ static int run_type_job(struct command_api_call *api, struct type_job job)
     return has_returned && !(api->failed && job.rc >= 0) ? job.rc : LOOM_E_CANCELLED;
 }
 
+int type_call_dump_begun(struct command_api_call *api, const struct loom_type *type,
+                         struct loom_writer *to)
+{
+    api->only_peeks = true; /* DUMP has already counted the access. */
+    int rc = run_type_job(api, (struct type_job){type, .to = to});
+
+    command_api_call_end(api);
+    return rc;
+}
+
 int type_call_dump(struct call *call, const struct loom_type *type, struct loom_writer *to,
                    uint16_t *ret_rdb_version)
 {
     struct command_api_call api;
 
     command_api_call_begin(&api, call, command_api_set_of_type(type));
-    api.only_peeks = true; /* DUMP has already counted the access. */
-    int rc = run_type_job(&api, (struct type_job){type, .to = to});
+    int rc = type_call_dump_begun(&api, type, to);
 
-    command_api_call_end(&api);
     if (rc < 0 && !api.failed) call_failed(call, rc);
     if (rc >= 0) *ret_rdb_version = (uint16_t)rc;
     return rc < 0 ? rc : 0;

@@ -11,6 +11,10 @@
 const char *type_call_encoding(struct call *call, const struct loom_type *type);
 int type_call_dump(struct call *call, const struct loom_type *type, struct loom_writer *to,
                    uint16_t *ret_rdb_version);
+/* type_call_dump_begun() calls dump() in a call that the caller has begun, and ends that call. It
+ * returns the result of dump(). */
+int type_call_dump_begun(struct command_api_call *api, const struct loom_type *type,
+                         struct loom_writer *to);
 /* type_call_restore() stores the RDB-encoded value in key 0. It tries the restore() function of
  * each type until one recognizes the data. On failure, it writes an error reply and returns a
  * negative code. */

@@ -2,20 +2,29 @@
  *
  * A snapshot serves as both Redis' RDB file and its AOF rewrite, because it allows the WAL before
  * it to be deleted. So BGSAVE and BGREWRITEAOF both start a snapshot. Durability does not depend on
- * snapshots, because the WAL has every write. */
+ * snapshots, because the WAL has every write.
+ *
+ * On a node that writes dumps (dump_api.h), these commands have the meaning that Redis gives them. */
 #include "core/base/mem.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/conn_requests.h"
+#include "plugins/internal/wal/snapshot/snapshotter.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
-/* As in Redis, LASTSAVE returns the node's start time if no snapshot has been taken. */
 static void run_lastsave(struct call *call)
 {
-    struct wal_node_status status = {0};
+    struct dump_status saves;
 
-    if (server_of(call)->wal_node != NULL) wal_node_status(server_of(call)->wal_node, &status);
-    if (status.snapshot_last_ms == 0) status.snapshot_last_ms = server_of(call)->started_ms;
-    reply_int(call->reply, (int64_t)(status.snapshot_last_ms / 1000));
+    wal_save_status(server_of(call), &saves);
+    reply_int(call->reply, (int64_t)(saves.saved_ms / 1000));
+}
+
+static bool runs_as_dump(struct call *call, enum dump_command command)
+{
+    const struct dump_service *dumps = dump_service_of(server_of(call));
+
+    if (dumps != NULL) dumps->run(call, command);
+    return dumps != NULL;
 }
 
 /* begin_snapshot() starts a snapshot. If it cannot, it replies with an error and returns false.
@@ -42,14 +51,23 @@ static void run_bgsave(struct call *call)
         call_syntax_error(call);
         return;
     }
+    if (runs_as_dump(call, DUMP_BGSAVE)) return;
     if (begin_snapshot(call, "Background save already in progress"))
         reply_simple(call->reply, "Background saving started");
 }
 
 static void run_bgrewriteaof(struct call *call)
 {
-    if (begin_snapshot(call, "Background append only file rewriting already in progress"))
-        reply_simple(call->reply, "Background append only file rewriting started");
+    struct wal_node *wal_node = server_of(call)->wal_node;
+
+    if (!runs_as_dump(call, DUMP_BGREWRITEAOF)) {
+        if (begin_snapshot(call, "Background append only file rewriting already in progress"))
+            reply_simple(call->reply, "Background append only file rewriting started");
+    } else if (wal_node != NULL) {
+        /* No other command shortens the WAL of such a node. The dump should begin first. */
+        snapshotter_delay(wal_node);
+        wal_node_snapshot_start(wal_node, NULL);
+    }
 }
 
 /* ---- SAVE ------------------------------------------------------------------------------------ */
@@ -121,6 +139,7 @@ static void run_save(struct call *call)
 {
     struct wal_node_status status;
 
+    if (runs_as_dump(call, DUMP_SAVE)) return;
     if (!begin_snapshot(call, "Background save already in progress")) return;
     wal_node_status(server_of(call)->wal_node, &status);
     if (!status.snapshot_running) { /* The snapshot has already ended and been counted. */

@@ -39,7 +39,7 @@ static void check_snapshots(struct diagnosis *d)
         d->report(d, FINDING_BAD, NULL,
                   "snapshot failed: the WAL grows until a snapshot succeeds. See the log for the "
                   "cause, and then run BGSAVE");
-    if (!s.snapshot_running) return;
+    if (!s.snapshot_running || s.snapshot_awaits_dump) return;
     uint64_t progress = (s.snapshots + s.snapshot_failures) * 100 + s.snapshot_percent;
     uint64_t bytes = store_used_bytes(d->server->store);
     uint64_t ms = d->trend(d, progress, "percent").unchanged_ms;

@@ -146,6 +146,7 @@ static int wal_module_open(struct server *server, struct error *error)
     struct wal_node_status status;
 
     pthread_mutex_init(&wal_plugin_of(server)->backups.lock, NULL);
+    pthread_mutex_init(&wal_plugin_of(server)->lending.lock, NULL);
     wal_plugin_of(server)->sync = wal_config(server->config)->persistence.sync;
     if (!server->config->server.persistence_enabled) return 0;
     server->n_loading++;
@@ -197,6 +198,11 @@ static bool wal_is_in_use(const struct server *server)
            wal_node_ready(server->wal_node);
 }
 
+static bool snapshots_at_stop(const struct server *server)
+{
+    return LOAD_RELAXED(server->stop_save) > 0 && dump_service_of(server) == NULL;
+}
+
 static void flush_wal(struct shutdown *s)
 {
     struct wal_node *wal_node = s->server->wal_node;
@@ -204,7 +210,7 @@ static void flush_wal(struct shutdown *s)
     int rc;
 
     /* A failed snapshot does not stop the shutdown, because the WAL has all the data. */
-    if (LOAD_RELAXED(s->server->stop_save)) {
+    if (snapshots_at_stop(s->server)) {
         rc = wal_node_snapshot_start(wal_node, &error);
         if (rc == 0 || rc == LOOM_E_BUSY)
             rc = wal_node_snapshot_wait(wal_node, SNAPSHOT_MS, &error);
@@ -222,7 +228,7 @@ static uint32_t begin_flush(struct shutdown *s)
     if (wal_is_in_use(s->server)) shutdown_work(s, flush_wal);
     else if (s->server->wal_node == NULL) shutdown_set_outcome(s, "skipped, persistence is off");
     else shutdown_set_outcome(s, "skipped, recovery was not complete");
-    return FLUSH_MS + 1000 + (LOAD_RELAXED(s->server->stop_save) ? SNAPSHOT_MS : 0);
+    return FLUSH_MS + 1000 + (snapshots_at_stop(s->server) ? SNAPSHOT_MS : 0);
 }
 
 static void stop_groups(struct shutdown *s)
@@ -278,7 +284,10 @@ const struct module wal_module = {
     .state_bytes = sizeof(struct wal_plugin),
     .commands = (const struct command *const[]){command_defs_persistence, dedup_command_defs, NULL},
     .statistics = wal_statistics,
-    .services = (const struct service[]){{SERVICE_CHECKS, wal_checks}, {0}},
+    .services = (const struct service[]){{SERVICE_CHECKS, wal_checks},
+                                         {SERVICE_CHECKPOINT, &dump_checkpoints},
+                                         {0}},
+    .filters = {&dump_filter},
     .phases = wal_shutdown_phases,
     .start = {[MODULE_PREPARE] = wal_module_prepare,
               [MODULE_OPEN] = wal_module_open,
@@ -287,5 +296,6 @@ const struct module wal_module = {
     .stop = {[MODULE_CANCEL] = recovery_cancel,
              [MODULE_HALT] = wal_module_halt,
              [MODULE_CLOSE] = wal_module_close},
+    .tick = dump_read_tick,
     .client_closed = backup_client_gone,
 };

@@ -1,6 +1,6 @@
 /* This file reports the persistence section of INFO and the metrics of the WAL and of snapshots.
  * Redis' field names come first, because tools parse them. In these fields the WAL takes the role
- * of the append-only file, and a snapshot that of the RDB file. */
+ * of the append-only file, and a snapshot that of the RDB file, unless the node writes dumps. */
 #include <stdio.h>
 
 #include "plugins/internal/wal/wal_plugin.h"
@@ -24,35 +24,59 @@ static void loading_stats(struct statistics_reader *f, const struct wal_node_sta
         statistics_problem(f, PROBLEM_REMOVED, "recovery is stuck: no progress for five minutes");
 }
 
+static struct dump_status snapshots_as_saves(const struct server *server,
+                                             const struct wal_node_status *s)
+{
+    bool has_saved = s->snapshot_last_ms != 0;
+
+    /* As in Redis, the node's start counts as a save. */
+    return (struct dump_status){
+        .is_running = s->snapshot_running,
+        .has_failed = !s->snapshot_last_ok && s->snapshots + s->snapshot_failures > 0,
+        .n_changes = s->entries_since_snapshot,
+        .n_saves = s->snapshots,
+        .saved_ms = has_saved ? s->snapshot_last_ms : server->started_ms,
+        .took_s = has_saved ? (int64_t)s->snapshot_last_took_ms / 1000 : -1,
+        .running_s = s->snapshot_running ? (int64_t)s->snapshot_running_ms / 1000 : -1};
+}
+
+void wal_save_status(struct server *server, struct dump_status *ret)
+{
+    const struct dump_service *dumps = dump_service_of(server);
+    struct wal_node_status status = {0};
+
+    if (server->wal_node != NULL) wal_node_status(server->wal_node, &status);
+    *ret = snapshots_as_saves(server, &status);
+    if (dumps != NULL) dumps->status(server, ret);
+}
+
 static void redis_stats(struct statistics_reader *f, const struct wal_node_status *s,
                         const struct wal_stats *wal)
 {
     bool persistent = f->server->wal_node != NULL,
          loading = persistent && s->phase < WAL_NODE_READY;
-    bool saved = s->snapshot_last_ms != 0;
-    const char *outcome =
-        s->snapshot_last_ok || s->snapshots + s->snapshot_failures == 0 ? "ok" : "err";
-    int64_t last_s = saved ? (int64_t)s->snapshot_last_took_ms / 1000 : -1;
-    int64_t running_s = s->snapshot_running ? (int64_t)s->snapshot_running_ms / 1000 : -1;
+    struct dump_status saves = snapshots_as_saves(f->server, s);
+
+    if (!f->describing && f->problem == NULL) wal_save_status(f->server, &saves);
+    const char *outcome = saves.has_failed ? "err" : "ok";
 
     STATISTIC(f, "loading", loading);
     statistics_zeros(f, "async_loading");
     if (loading) loading_stats(f, s);
-    STATISTIC(f, "rdb_changes_since_last_save", s->entries_since_snapshot);
-    STATISTIC(f, "rdb_bgsave_in_progress", s->snapshot_running);
-    STATISTIC(f, "rdb_last_save_time",
-              (saved ? s->snapshot_last_ms : f->server->started_ms) / 1000);
+    STATISTIC(f, "rdb_changes_since_last_save", saves.n_changes);
+    STATISTIC(f, "rdb_bgsave_in_progress", saves.is_running);
+    STATISTIC(f, "rdb_last_save_time", saves.saved_ms / 1000);
     statistics_line(f, "rdb_last_bgsave_status:%s", outcome);
-    STATISTIC(f, "rdb_last_bgsave_time_sec", last_s);
-    STATISTIC(f, "rdb_current_bgsave_time_sec", running_s);
-    STATISTIC(f, "rdb_saves", s->snapshots);
+    STATISTIC(f, "rdb_last_bgsave_time_sec", saves.took_s);
+    STATISTIC(f, "rdb_current_bgsave_time_sec", saves.running_s);
+    STATISTIC(f, "rdb_saves", saves.n_saves);
     STATISTIC(f, "rdb_last_cow_size", s->snapshot_memory_max_bytes);
     statistics_zeros(f, "rdb_last_load_keys_expired");
     STATISTIC(f, "aof_enabled", persistent);
-    STATISTIC(f, "aof_rewrite_in_progress", s->snapshot_running);
+    STATISTIC(f, "aof_rewrite_in_progress", saves.is_running);
     statistics_zeros(f, "aof_rewrite_scheduled");
-    STATISTIC(f, "aof_last_rewrite_time_sec", last_s);
-    STATISTIC(f, "aof_current_rewrite_time_sec", running_s);
+    STATISTIC(f, "aof_last_rewrite_time_sec", saves.took_s);
+    STATISTIC(f, "aof_current_rewrite_time_sec", saves.running_s);
     statistics_line(f, "aof_last_bgrewrite_status:%s", outcome);
     statistics_line(f, "aof_last_write_status:%s",
                     !persistent || loading || s->accepts_writes ? "ok" : "err");

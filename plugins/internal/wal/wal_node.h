@@ -99,6 +99,7 @@ struct wal_node_status {
     char refusal[256]; /* Reason why writes are refused. */
     /* The following members describe snapshots. */
     bool snapshot_running;
+    bool snapshot_awaits_dump;    /* True while a dump keeps any snapshot from beginning. */
     uint64_t snapshot_running_ms; /* Time for which the current snapshot has been running. */
     uint32_t snapshot_percent;
     /* Unix time of the last successful snapshot (LASTSAVE), or 0 if there is none. */

@@ -8,6 +8,7 @@
 #include "core/server/module.h"
 #include "plugins/internal/doctor/api.h"
 #include "plugins/internal/wal/cmd_backup.h"
+#include "plugins/internal/wal/dump_api.h"
 #include "plugins/internal/wal/options.h"
 #include "plugins/internal/wal/wal_node.h"
 
@@ -33,10 +34,17 @@ struct disk_monitor {
     uint64_t n_stalls;        /* Atomic. */
 };
 
+struct lending { /* The progress of a dump that has the store's checkpoint (dump_read.c). */
+    pthread_mutex_t lock;   /* It keeps the checkpoint from ending while a tick makes it fail. */
+    uint64_t stepped_ms;    /* The atomic time of the last step, or 0 if there is no such dump. */
+    uint64_t unhindered_ms; /* The last tick at which writes did not wait. */
+};
+
 struct wal_plugin { /* This is the state of the wal plugin. */
     struct recovery recovery;
     struct disk_monitor disk_monitor;
     struct backups backups;
+    struct lending lending;
     int64_t saved_skew_s; /* The skew that the file `clock` had at the start. */
     uint32_t sync;        /* Atomic copy of the setting persistence.sync. */
 };
@@ -45,6 +53,8 @@ extern const struct module wal_module;
 extern const struct request_ops wal_request_ops;
 extern const struct statistics_source wal_statistics[];
 extern const struct doctor_check wal_checks[];
+extern const struct checkpoint_service dump_checkpoints;
+extern const struct command_filter dump_filter;
 extern const struct command command_defs_persistence[], cmd_defs_backup[];
 
 static inline struct wal_plugin *wal_plugin_of(const struct server *server)
@@ -74,6 +84,12 @@ void disk_monitor_stop(struct server *server);
 /* disk_monitor_load_protection() returns true if the data directory has the file `restored`. The
  * monitor keeps that file for as long as restored keys are protected (core/store/restore.h). */
 bool disk_monitor_load_protection(struct server *server);
+
+/* wal_save_status() describes the node's dumps, or its snapshots if it writes no dumps.
+ * Thread: any. */
+void wal_save_status(struct server *server, struct dump_status *ret);
+/* dump_read_tick() makes a dump fail if it has made writes wait for too long. */
+void dump_read_tick(struct server *server, uint64_t every_ms);
 
 /* inspection_run() implements request_ops.inspect(). */
 void inspection_run(void *loop, struct call *call);

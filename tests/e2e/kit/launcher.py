@@ -1,4 +1,5 @@
 """This module starts the launcher under the name redis-server, and writes small files in the formats of Redis."""
+import contextlib
 import subprocess
 
 from kit import programs, where
@@ -49,8 +50,9 @@ def rdb(**strings):
     return b"REDIS0009\xfe\0" + b"".join(b"\0" + string(k) + string(v) for k, v in strings.items()) + b"\xff" + bytes(8)
 
 
-def in_redis(directory, args, *commands, server=None):
-    """Runs a real Redis in the directory, sends the commands and shuts it down. Returns the replies."""
+@contextlib.contextmanager
+def real_redis(directory, args, server=None):
+    """Runs a real Redis in the directory, and yields a connection to it."""
     port = free_port()
 
     def connect():
@@ -63,8 +65,14 @@ def in_redis(directory, args, *commands, server=None):
                           cwd=directory, stdout=subprocess.DEVNULL) as process:
         try:
             with until(connect, "Redis to start") as wire:
-                replies = [wire.ask(*words) for words in commands]
+                yield wire
         finally:
             process.terminate()
+
+
+def in_redis(directory, args, *commands, server=None):
+    """Sends the commands to a real Redis in the directory, and shuts it down. Returns the replies."""
+    with real_redis(directory, args, server) as wire:
+        replies = [wire.ask(*words) for words in commands]
     assert not any(isinstance(reply, Refused) for reply in replies), replies
     return replies

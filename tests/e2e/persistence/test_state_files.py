@@ -174,9 +174,9 @@ def test_the_files_of_a_member(scene):
     assert has_the_key() and (directory / "set-aside/node").read_bytes() == identity and not request.exists()
 
 
-@covers("imported")
+@covers("redis-files")
 def test_the_record_of_an_import(scene):
-    dump, record = scene.file("dump.rdb", launcher.rdb(a="old")), scene.directory / "loomcache-data/imported"
+    dump, record = scene.file("dump.rdb", launcher.rdb(a="old")), scene.directory / "loomcache-data/redis-files"
     node = launcher.start(scene)
     assert node.wire().ask("SET", "a", "new") == "OK"
     node.stop()

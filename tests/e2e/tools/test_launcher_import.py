@@ -21,9 +21,11 @@ AOF = ("--appendonly", "yes")
 
 
 def ask_and_stop(node, *commands):
+    """Stops the node without a dump, so that the imported files stay in place."""
     with node.wire() as wire:
         replies = [wire.ask(*words) for words in commands]
-    node.stop()
+        wire.send(command("SHUTDOWN", "NOSAVE"))
+    assert node.ended() == 0
     return replies
 
 
@@ -49,11 +51,11 @@ def test_a_dump_is_imported_once_and_must_not_change(scene):
     assert "give each server its own dir" in launcher.refusal(scene, "--dbfilename", "other.rdb")
     assert "is not the file that was imported" in launcher.refusal(scene, *AOF)
     dump.write_bytes(rdb(a="odd", b="old"))
-    assert "dump.rdb has changed" in launcher.refusal(scene) and "move loomcache-data" in launcher.refusal(scene)
+    assert "dump.rdb has changed" in launcher.refusal(scene) and "touch" in launcher.refusal(scene)
     dump.unlink()
-    record = scene.directory / "loomcache-data/imported"
+    record = scene.directory / "loomcache-data/redis-files"
     intact = record.read_bytes()
-    newer = intact[:-13].replace(b"imported 2", b"imported 3")
+    newer = intact[:-13].replace(b"redis-files 1", b"redis-files 2")
     record.write_bytes(newer + b"crc %08x\n" % crc32c(newer))
     assert "unsupported version" in launcher.refusal(scene)
     record.write_bytes(intact)
@@ -61,7 +63,7 @@ def test_a_dump_is_imported_once_and_must_not_change(scene):
     assert ask_and_stop(launcher.start(scene, "--save", ""), ("MGET", "a", "b")) == [[b"new", None]]
     record.unlink()  # The directory now looks like that of a node that has started empty.
     dump.write_bytes(rdb())
-    assert "dump.rdb was never imported" in launcher.refusal(scene)
+    assert "dump.rdb has changed or appeared" in launcher.refusal(scene)
 
 
 def test_nothing_is_imported_while_the_old_server_runs(scene):
@@ -169,19 +171,9 @@ def test_an_append_only_file(scene):
     assert ask_and_stop(launcher.start(scene, *AOF), ("HLEN", "h"), ("KEYS", "*")) == [2, [b"h"]]
     assert aof.read_bytes() == content
     aof.write_bytes(content + b"\r\n")
-    assert "incr.aof has changed" in launcher.refusal(scene, *AOF)
+    assert "manifest has changed" in launcher.refusal(scene, *AOF)
 
     (scene.directory / "single").mkdir()
     scene.file("single/my.aof", rdb(a="1") + command("INCR", "a"))
     node = launcher.start(scene, *AOF, "--dir", "single", "--appendfilename", "my.aof")
     assert ask_and_stop(node, ("GET", "a")) == [b"2"]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("args", [("--save", 60, 1), (*AOF, "--appenddirname", "log")], ids=["rdb", "aof"])
-def test_from_redis_and_back(scene, args):
-    launcher.in_redis(scene.directory, args, ("RPUSH", "l", 1, 2), ("SELECT", 3), ("SET", "a", 1, "EX", 3600))
-    items, _, ttl = ask_and_stop(launcher.start(scene, *args), ("LRANGE", "l", 0, -1), ("SELECT", 3), ("TTL", "a"))
-    assert items == [b"1", b"2"] and 3000 < ttl <= 3600
-    assert launcher.in_redis(scene.directory, args, ("RPUSH", "l", 3)) == [3]
-    assert "has changed" in launcher.refusal(scene, *args)

@@ -15,17 +15,13 @@
 #include "core/base/hash.h"
 #include "core/base/index.h"
 #include "plugins/common/pack.h"
-#include "plugins/common/rdb.h"
-#include "plugins/internal/common/disk.h"
+#include "plugins/internal/common/rdb_writer.h"
 #include "tools/loomctl/cli/interrupt.h"
 #include "tools/loomctl/cli/part_file.h"
 #include "tools/loomctl/cli/print.h"
 #include "tools/loomctl/transfer/rdb_file.h"
 #include "tools/loomctl/transfer/target.h"
 #include "tools/loomctl/transfer/walk.h"
-
-#define WRITE_BYTES (1u << 20)
-#define CHECKSUM_BYTES 8
 
 struct written {            /* A key that has been written, identified by its offset in the file. */
     struct index_node node; /* This must be the first member. */
@@ -36,40 +32,20 @@ struct written {            /* A key that has been written, identified by its of
 struct export {
     struct part_file file;
     struct error *error;
-    /* pending holds bytes not yet written at offset. scratch holds a key read from the file. */
-    struct text pending, scratch;
-    uint64_t offset, n_keys, n_plugin_values, n_module_values;
+    struct rdb_writer writer;
+    struct text scratch; /* A key that was read from the file. */
+    uint64_t n_keys, n_plugin_values, n_module_values;
     bool partial;
-    unsigned version, db;
+    unsigned db;
     struct index keys; /* The keys written for the current database. */
     struct written *newest;
 };
 
-/* ---- bytes ----------------------------------------------------------------------------------- */
-
-static int write_at(struct export *e, struct loom_slice bytes, uint64_t offset)
+static int check_writer(struct export *e)
 {
-    int rc = disk_write_all(disk_real(), e->file.fd, offset, bytes.data, bytes.len);
-
-    if (rc == 0) return 0;
-    return error_set(e->error, LOOM_E_IO, "cannot write %s: %s", e->file.part, strerror(-rc));
-}
-
-static int write_pending(struct export *e)
-{
-    if (e->pending.failed) return error_set(e->error, LOOM_E_NOMEM, "out of memory");
-    int rc = write_at(e, text_bytes(&e->pending), e->offset);
-
-    e->offset += e->pending.used;
-    e->pending.used = 0;
-    return rc;
-}
-
-static void put_little_endian(struct export *e, uint64_t value, size_t bytes)
-{
-    char *at = text_extend(&e->pending, bytes);
-
-    if (at != NULL) le_put(at, value, bytes);
+    if (e->writer.rc == 0) return 0;
+    return error_set(e->error, LOOM_E_IO, "cannot write %s: %s", e->file.part,
+                     strerror(-e->writer.rc));
 }
 
 /* ---- duplicate keys -------------------------------------------------------------------------- */
@@ -86,7 +62,8 @@ static void forget_written(struct export *e)
  * or a negative error code. */
 static int file_matches(struct export *e, struct loom_slice stored, uint64_t offset)
 {
-    int rc = write_pending(e);
+    rdb_writer_flush(&e->writer);
+    int rc = check_writer(e);
 
     e->scratch.used = 0;
     char *at = text_extend(&e->scratch, stored.len);
@@ -123,17 +100,9 @@ static int note_written(struct export *e, struct loom_slice stored)
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-static void begin_database(struct export *e, unsigned db)
-{
-    put_little_endian(e, RDB_OPCODE_SELECT, 1);
-    put_little_endian(e, db, 1);
-    e->db = db;
-    forget_written(e);
-}
-
 static int export_key(void *arg, const struct walk_key *key)
 {
-    static char dump[RDB_HEAD_MAX + UINT16_MAX + RDB_TAIL_BYTES];
+    static char encoded[RDB_HEAD_MAX + UINT16_MAX];
     struct export *e = arg;
     struct loom_slice payload = key->payload;
     bool is_valid_payload =
@@ -142,32 +111,29 @@ static int export_key(void *arg, const struct walk_key *key)
     if (key->name.len > UINT16_MAX || !is_valid_payload)
         return error_set(e->error, LOOM_E_CORRUPT,
                          "export failed: the node sent an invalid key or value");
-    /* RDB encodes a key in the same way as a string value. */
-    struct loom_slice stored = slice_of(dump + 1, rdb_dump(dump, key->name) - 1 - RDB_TAIL_BYTES);
+    size_t head_bytes = rdb_put_length(encoded, key->name.len);
+    struct loom_slice stored = slice_of(encoded, head_bytes + key->name.len);
     unsigned version = (unsigned)le_get(payload.data + payload.len - RDB_TAIL_BYTES, 2);
 
-    if (key->db != e->db) begin_database(e, key->db);
+    memcpy(encoded + head_bytes, key->name.data, key->name.len);
+    if (key->db != e->db) forget_written(e);
+    e->db = key->db;
     int rc = note_written(e, stored);
 
     if (rc != 0) return rc < 0 ? rc : 0;
-    if (key->expiry_ms != 0) {
-        put_little_endian(e, RDB_OPCODE_EXPIRES_MS, 1);
-        put_little_endian(e, (uint64_t)key->expiry_ms, 8);
-    }
-    text_add_bytes(&e->pending, payload.data, 1);
-    e->newest->offset = e->offset + e->pending.used;
-    text_add_bytes(&e->pending, stored.data, stored.len);
-    text_add_bytes(&e->pending, payload.data + 1, payload.len - 1 - RDB_TAIL_BYTES);
-    if (version >= RDB_FILE_VALKEY && e->version < RDB_FILE_VALKEY)
+    rdb_writer_key(&e->writer, (uint8_t)key->db, key->name, (uint64_t)key->expiry_ms);
+    e->writer.value.write(&e->writer.value, payload.data, payload.len - RDB_TAIL_BYTES);
+    e->newest->offset = e->writer.key_offset;
+    if (version >= RDB_FILE_VALKEY && e->writer.version < RDB_FILE_VALKEY)
         fprintf(stderr,
                 "warning: Redis cannot load this file, which needs Valkey 9: database %u, key "
                 "\"%s\" is the first hash with expiring fields. HPERSIST removes their TTLs\n",
                 key->db, PLAIN(80, key->name));
-    if (version > e->version) e->version = version;
+    rdb_writer_require(&e->writer, version);
     e->n_keys++;
     e->n_plugin_values += rdb_is_plugin_value(payload);
     e->n_module_values += payload.data[0] == RDB_TYPE_MODULE;
-    return e->pending.used >= WRITE_BYTES || e->pending.failed ? write_pending(e) : 0;
+    return check_writer(e);
 }
 
 static int skip_undumpable(void *arg, const struct walk_key *key, const char *reason)
@@ -191,15 +157,13 @@ static int export_libraries(struct export *e, struct walk *walk)
     int rc = walk_libraries(walk, &reply);
 
     if (reply == NULL) return rc;
-    text_add_bytes(&e->pending, reply->str, reply->len - RDB_TAIL_BYTES);
-    e->version = RDB_VERSION_LIBRARY;
+    e->writer.value.write(&e->writer.value, reply->str, reply->len - RDB_TAIL_BYTES);
+    rdb_writer_require(&e->writer, RDB_VERSION_LIBRARY);
     freeReplyObject(reply);
     return 0;
 }
 
-/* read_back() verifies the file and computes its checksum. The checksum covers the header, which is
- * known only after all keys have been written. */
-static int read_back(struct export *e, uint64_t *ret_crc)
+static int read_back(struct export *e)
 {
     struct input input = {.fd = e->file.fd};
     struct rdb_file file;
@@ -210,36 +174,16 @@ static int read_back(struct export *e, uint64_t *ret_crc)
 
     progress_bar_begin(&progress, "verifying");
     while (rc == 0 && (rc = rdb_file_next(&file, &record)) == 0 && record.kind != RDB_RECORD_END) {
-        progress_bar_show(&progress, record.offset, e->offset);
+        progress_bar_show(&progress, record.offset, e->writer.offset);
         rc = interrupt_check(e->error);
         n_keys += record.kind == RDB_RECORD_KEY;
     }
     progress_bar_clear(&progress);
-    *ret_crc = file.crc;
     rdb_file_close(&file);
-    if (rc == 0 && (n_keys != e->n_keys || input.offset != e->offset))
+    if (rc == 0 && (n_keys != e->n_keys || input.offset != e->writer.offset))
         rc = error_set(e->error, LOOM_E_CORRUPT,
                        "verification failed: the file differs from the data written");
     return rc == 0 ? 0 : error_wrap(e->error, "%s", e->file.part);
-}
-
-static int finish_file(struct export *e)
-{
-    char header[24];
-    uint64_t crc = 0;
-    int rc;
-
-    put_little_endian(e, RDB_OPCODE_END, 1);
-    put_little_endian(e, 0, CHECKSUM_BYTES);
-    snprintf(header, sizeof header, e->version >= RDB_FILE_VALKEY ? "VALKEY%03u" : "REDIS%04u",
-             e->version);
-    rc = write_pending(e);
-    if (rc == 0) rc = write_at(e, slice_of(header, RDB_FILE_HEADER_BYTES), 0);
-    if (rc == 0) rc = read_back(e, &crc);
-    if (rc != 0) return rc;
-    e->offset -= CHECKSUM_BYTES;
-    put_little_endian(e, crc, CHECKSUM_BYTES);
-    return write_pending(e);
 }
 
 int export_run(struct link *link, const struct ctl_args *args, struct error *error)
@@ -247,8 +191,6 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
     struct export e = {.file = {.name = args->words[0], .fd = -1},
                        .error = error,
                        .partial = args->partial,
-                       .offset = RDB_FILE_HEADER_BYTES,
-                       .version = RDB_VERSION_WRITTEN,
                        .db = WALK_DATABASES};
     struct walk walk = {.from = link,
                         .absolute = true,
@@ -262,14 +204,15 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
     if (rc == 0 && target_has_marker(link))
         rc = error_set(error, LOOM_E_STATE, "cannot export: %s", TARGET_UNFINISHED);
     if (rc == 0) rc = part_file_open(&e.file, error);
+    rdb_writer_open(&e.writer, e.file.fd);
     if (rc == 0) rc = walk_count(&walk);
     if (rc == 0) rc = walk_skip_sources(&walk, args);
     if (rc == 0) rc = export_libraries(&e, &walk);
     if (rc == 0) rc = walk_run(&walk, "exporting");
-    if (rc == 0) rc = finish_file(&e);
+    if (rc == 0) rc = rdb_writer_finish(&e.writer) == 0 ? read_back(&e) : check_writer(&e);
     if (rc == 0) rc = part_file_commit(&e.file, error);
     part_file_close(&e.file);
-    text_free(&e.pending);
+    rdb_writer_close(&e.writer);
     text_free(&e.scratch);
     forget_written(&e);
     if (rc != 0) return rc;
@@ -284,11 +227,11 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
                 " keys have a module's type, such as JSON\n",
                 e.n_module_values);
     if (args->json)
-        print_json(JSON_OF({"keys", json_of_u64(e.n_keys)}, {"bytes", json_of_u64(e.offset)},
-                           {"version", json_of_u64(e.version)}));
+        print_json(JSON_OF({"keys", json_of_u64(e.n_keys)}, {"bytes", json_of_u64(e.writer.offset)},
+                           {"version", json_of_u64(e.writer.version)}));
     else
         printf("%s: %" PRIu64 " keys, %s, RDB version %u. Keys were read one by one, so this is "
                "not a point-in-time snapshot.\n",
-               e.file.name, e.n_keys, print_bytes(e.offset).text, e.version);
+               e.file.name, e.n_keys, print_bytes(e.writer.offset).text, e.writer.version);
     return 0;
 }

@@ -13,28 +13,10 @@
 #ifndef TOOLS_LOOMCTL_TRANSFER_RDB_FILE_H
 #define TOOLS_LOOMCTL_TRANSFER_RDB_FILE_H
 
+#include "plugins/common/rdb.h"
 #include "tools/loomctl/transfer/input.h"
 
-#define RDB_FILE_HEADER_BYTES 9
-/* Versions from this one on are Valkey's, and their header begins with "VALKEY". */
-#define RDB_FILE_VALKEY 80
 #define RDB_FILE_DATABASES 16u
-
-enum rdb_opcode {
-    RDB_OPCODE_KEY_META = 243, /* Valkey uses this opcode for slots that are being imported. */
-    RDB_OPCODE_SLOT_INFO,
-    RDB_OPCODE_FUNCTION,
-    RDB_OPCODE_FUNCTION_DRAFT,
-    RDB_OPCODE_MODULE_AUX,
-    RDB_OPCODE_IDLE,
-    RDB_OPCODE_FREQUENCY,
-    RDB_OPCODE_AUX,
-    RDB_OPCODE_RESIZE,
-    RDB_OPCODE_EXPIRES_MS,
-    RDB_OPCODE_EXPIRES_S,
-    RDB_OPCODE_SELECT,
-    RDB_OPCODE_END
-};
 
 /* A record is valid until the next call of rdb_file_next(). */
 struct rdb_record {

@@ -99,18 +99,6 @@ static void hold_end(struct store_checkpoint *checkpoint, const struct hold *hol
 
 /* ---- objects --------------------------------------------------------------------------------- */
 
-/* A reference to an object is taken under the partition's lock in O(1). The object is then encoded
- * without the lock, one chunk per record. A command that changes the object in the meantime works
- * on a copy (store/object.h). */
-struct checkpoint_object {
-    struct checkpoint_object *next;
-    struct object *object;
-    uint64_t cursor;
-    /* All members are set except the value, which is filled in per chunk. */
-    struct checkpoint_record record;
-    char key[];
-};
-
 /* checkpoint_object_hold() adds a reference to the object of e to the partition's list. It returns
  * 0 or LOOM_E_NOMEM. */
 static int checkpoint_object_hold(struct partition *p, loom_entry *e)
@@ -135,20 +123,6 @@ static int checkpoint_object_hold(struct partition *p, loom_entry *e)
     return 0;
 }
 
-static void checkpoint_object_pop(struct checkpoint_object **list)
-{
-    struct checkpoint_object *held = *list;
-
-    *list = held->next;
-    blob_drop(&held->object->blob);
-    mem_free(MEM_CHECKPOINT, held);
-}
-
-static void checkpoint_objects_free(struct checkpoint_object *list)
-{
-    while (list != NULL) checkpoint_object_pop(&list);
-}
-
 /* checkpoint_objects_write() encodes the listed objects in chunks until records has reached
  * until_bytes or the list is empty. It runs without the lock. It returns 0 or LOOM_E_NOMEM. */
 static int checkpoint_objects_write(struct checkpoint_object **list,
@@ -168,9 +142,7 @@ static int checkpoint_objects_write(struct checkpoint_object **list,
 
 /* ---- pre-images ------------------------------------------------------------------------------ */
 
-/* checkpoint_fail() marks the checkpoint as canceled or failed. It keeps and returns the first
- * error code. */
-static int checkpoint_fail(struct store *store, int code)
+int checkpoint_fail(struct store *store, int code)
 {
     int none = 0;
 
@@ -274,36 +246,58 @@ bool checkpoint_tidy(struct store *store, uint32_t budget_us, uint64_t now_ms)
 
 /* ---- begin, end ------------------------------------------------------------------------------ */
 
-int checkpoint_begin(struct store *store)
+static bool checkpoint_claim(struct store *store)
 {
     struct store_checkpoint *checkpoint = checkpoint_of(store);
     uint32_t idle = 0;
-    uint64_t now_ms = clock_unix_ms();
 
     if (!__atomic_compare_exchange_n(&checkpoint->in_progress, &idle, 1, false, __ATOMIC_ACQUIRE,
                                      __ATOMIC_RELAXED))
-        return LOOM_E_BUSY;
+        return false;
     checkpoint->on_unreadable = NULL;
     STORE_RELAXED(checkpoint->failed, 0);
     STORE_RELAXED(checkpoint->waiting_bytes_max, 0);
     STORE_RELAXED(checkpoint->lock_max_ns, 0);
     STORE_RELAXED(checkpoint->lock_max_cpu_ns, 0);
     for (uint8_t db = 0; db < STORE_DBS; db++) checkpoint->logical[store_db(store, db)] = db;
+    return true;
+}
+
+static void partition_begin(struct partition *p)
+{
+    struct hold hold = hold_begin();
+
+    ASSERT(!checkpoint_in(p)->stale);
+    partition_unmark_all(p, MARK_CHECKPOINT);
+    checkpoint_in(p)->is_running = true;
+    checkpoint_in(p)->cursor = 0;
+    checkpoint_in(p)->scanned = false;
+    hold_end(checkpoint_of(p->store), &hold);
+}
+
+int checkpoint_begin(struct store *store)
+{
+    uint64_t now_ms = clock_unix_ms();
+
+    if (!checkpoint_claim(store)) return LOOM_E_BUSY;
     for (uint32_t i = 0; i < store_n_partitions(store); i++) {
         struct partition *p = store_partition(store, i);
 
         while (!tidy_partition(p, TIDY_US, now_ms)) continue;
         partition_lock(p, now_ms);
-        struct hold hold = hold_begin();
-
-        partition_unmark_all(p, MARK_CHECKPOINT);
-        checkpoint_in(p)->is_running = true;
-        checkpoint_in(p)->cursor = 0;
-        checkpoint_in(p)->scanned = false;
-        hold_end(checkpoint, &hold);
+        partition_begin(p);
         partition_unlock(p);
     }
     return 0;
+}
+
+void checkpoint_begin_locked(struct store *store)
+{
+    bool is_claimed = checkpoint_claim(store);
+
+    ASSERT(is_claimed);
+    for (uint32_t i = 0; i < store_n_partitions(store); i++)
+        partition_begin(store_partition(store, i));
 }
 
 static void partition_end(struct partition *p)
@@ -551,6 +545,10 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
     hold_end(checkpoint_of(store), &hold);
     partition_unlock(s.p);
     collect_taken(&s);
+    if (records->takes_objects) {
+        records->objects = checkpoint->encoding;
+        checkpoint->encoding = NULL;
+    }
     if (s.rc == 0)
         s.rc = checkpoint_objects_write(&checkpoint->encoding, records, s.before + s.max_bytes);
     if (s.rc != 0) return checkpoint_fail(store, s.rc);
@@ -563,7 +561,7 @@ bool checkpoint_full(const struct store *store)
 {
     uint64_t bytes = LOAD_RELAXED(checkpoint_of(store)->waiting_bytes);
 
-    if (bytes == 0) return false;
+    if (bytes == 0 || LOAD_RELAXED(checkpoint_of(store)->failed) != 0) return false;
     /* The pre-image of an offloaded value occupies space that the tier already counts as free. */
     return bytes > LOAD_RELAXED(checkpoint_of(store)->bound) || bytes > mem_limit_part(8) ||
            (store_has_tier(store) && (int64_t)bytes > store_tier(store)->spare_bytes(store) / 4);

@@ -43,6 +43,10 @@ struct checkpoint_records {
      * value's chunk (checkpoint_record.h) to `large` instead, for the caller to write and free. */
     bool takes_large;
     struct checkpoint_chunk *large;
+    /* If takes_objects is true, a step encodes no object. It puts references into `objects`
+     * instead, which the caller must empty before the next step. */
+    bool takes_objects;
+    struct checkpoint_object *objects;
 };
 void checkpoint_records_free(struct checkpoint_records *records);
 /* checkpoint_records_other() appends a record that does not describe an entry. Its content is head
@@ -57,6 +61,12 @@ int checkpoint_attach(struct store *store);
  * caller must prevent all writes until it returns, because it locks the partitions briefly, one
  * after another. */
 int checkpoint_begin(struct store *store);
+/* checkpoint_begin_locked() is for a caller that holds the locks of all partitions. No checkpoint
+ * may be in progress, and checkpoint_tidy() must have returned true. */
+void checkpoint_begin_locked(struct store *store);
+/* checkpoint_fail() makes the running checkpoint fail with this code, unless it has failed already.
+ * It then saves no more pre-images, and is never full. It returns the first code. [any-thread] */
+int checkpoint_fail(struct store *store, int code);
 /* checkpoint_step() appends records of one partition, first pre-images and then unwritten entries.
  * It stops when it has gathered about max_bytes or has held the lock for budget_us. It takes the
  * lock itself.

@@ -9,6 +9,7 @@
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 #include "core/store/extension.h"
+#include "core/store/object.h"
 #include "plugins/internal/common/packed_value.h"
 
 /* As in the store, the uncompressed length precedes the LZ4 block. */
@@ -266,8 +267,24 @@ void checkpoint_records_free(struct checkpoint_records *records)
 {
     mem_free(MEM_CHECKPOINT, records->at);
     checkpoint_chunks_free(records->large);
+    checkpoint_objects_free(records->objects);
     *records = (struct checkpoint_records){.wait_ms = records->wait_ms,
-                                           .takes_large = records->takes_large};
+                                           .takes_large = records->takes_large,
+                                           .takes_objects = records->takes_objects};
+}
+
+void checkpoint_object_pop(struct checkpoint_object **list)
+{
+    struct checkpoint_object *held = *list;
+
+    *list = held->next;
+    blob_drop(&held->object->blob);
+    mem_free(MEM_CHECKPOINT, held);
+}
+
+void checkpoint_objects_free(struct checkpoint_object *list)
+{
+    while (list != NULL) checkpoint_object_pop(&list);
 }
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
@@ -299,9 +316,21 @@ int checkpoint_chunks_add(struct checkpoint_chunk **list, const struct checkpoin
     chunk->n++;
     if (blob == NULL) return 0;
     chunk->blob = blob_hold(blob);
-    chunk->last = (struct checkpoint_chunk_tail){(uint32_t)bytes, (uint32_t)record->key.len,
-                                                 record->kind, record->db};
+    chunk->last =
+        (struct checkpoint_chunk_tail){(uint32_t)bytes, (uint32_t)record->key.len, record->kind,
+                                       record->db,      record->expires_ms,        record->type};
     return 0;
+}
+
+struct checkpoint_record checkpoint_chunk_last(const struct checkpoint_chunk *chunk)
+{
+    return (struct checkpoint_record){
+        .kind = chunk->last.kind,
+        .db = chunk->last.db,
+        .expires_ms = chunk->last.expires_ms,
+        .key = slice_of(chunk->at + chunk->bytes - chunk->last.key_bytes, chunk->last.key_bytes),
+        .value = slice_of(blob_data(chunk->blob), chunk->blob->bytes),
+        .type = chunk->last.type};
 }
 
 uint64_t checkpoint_chunk_charge(const struct checkpoint_chunk *chunk)

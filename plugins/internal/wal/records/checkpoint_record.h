@@ -63,6 +63,8 @@ struct checkpoint_chunk {
     struct checkpoint_chunk_tail {
         uint32_t head_bytes, key_bytes;
         uint8_t kind, db;
+        uint64_t expires_ms;
+        const struct loom_type *type;
     } last; /* This describes the record whose value is in the blob. */
     char at[];
 };
@@ -72,6 +74,9 @@ void checkpoint_chunks_free(struct checkpoint_chunk *list);
  * records. It returns 0 or LOOM_E_NOMEM. */
 int checkpoint_chunks_add(struct checkpoint_chunk **list, const struct checkpoint_record *record,
                           struct blob *blob);
+/* checkpoint_chunk_last() returns the record whose value is in the chunk's blob. That value must be
+ * in memory. The record borrows from the chunk. */
+struct checkpoint_record checkpoint_chunk_last(const struct checkpoint_chunk *chunk);
 /* checkpoint_chunk_charge() returns the memory that the chunk keeps allocated, including its
  * blob. */
 uint64_t checkpoint_chunk_charge(const struct checkpoint_chunk *chunk);
@@ -81,6 +86,20 @@ size_t checkpoint_chunk_bytes(const struct checkpoint_chunk *chunk);
  * value_read(). If the last value is unreadable, it still appends the other records. */
 int checkpoint_chunk_fetch(const struct store *store, const struct checkpoint_chunk *chunk,
                            struct checkpoint_records *records);
+
+/* A reference to an object is taken under the partition's lock in O(1). The object is then encoded
+ * without the lock, one chunk per record. A command that changes the object in the meantime works
+ * on a copy (store/object.h). */
+struct checkpoint_object {
+    struct checkpoint_object *next;
+    struct object *object;
+    uint64_t cursor;
+    /* All members are set except the value, which is filled in per chunk. */
+    struct checkpoint_record record;
+    char key[];
+};
+void checkpoint_object_pop(struct checkpoint_object **list); /* It frees the first object. */
+void checkpoint_objects_free(struct checkpoint_object *list);
 
 /* checkpoint_record_of() describes entry e of the logical database db. e must not be an object. The
  * record borrows from e while the lock is held. If the value is large or offloaded and must not be

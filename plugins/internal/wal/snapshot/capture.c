@@ -133,6 +133,33 @@ static bool pause_groups(struct capture *t)
     return is_paused;
 }
 
+static void resume_groups(struct capture *t)
+{
+    for (uint32_t k = 0; k < t->cut.n_groups; k++) {
+        struct group *group = &t->wal_node->groups[t->groups[k].group];
+
+        if (!is_held(group)) continue;
+        stall_lock(&group->lock);
+        worker_release(group);
+        pthread_mutex_unlock(&group->lock);
+    }
+}
+
+bool capture_while_paused(struct wal_node *w, void (*run)(void *arg), void *arg)
+{
+    struct capture *t = mem_zalloc(MEM_OTHER, sizeof *t);
+
+    if (t == NULL) return false;
+    t->wal_node = w;
+    t->timeout_ms = TIMEOUT_MS;
+    bool is_paused = pause_groups(t);
+
+    if (is_paused) run(arg);
+    resume_groups(t);
+    mem_free(MEM_OTHER, t);
+    return is_paused;
+}
+
 int capture_begin(struct capture *t, bool *ret_loading, struct error *error)
 {
     struct wal_node *w = t->wal_node;
@@ -156,14 +183,7 @@ int capture_begin(struct capture *t, bool *ret_loading, struct error *error)
     for (uint32_t k = n; k > 0; k--) pthread_mutex_unlock(&w->groups[t->groups[k - 1].group].lock);
     /* The data still match these positions, because this thread is the worker of every group. */
     if (rc == 0 && !*ret_loading) rc = checkpoint_begin(w->store);
-    for (uint32_t k = 0; k < n; k++) {
-        struct group *group = &w->groups[t->groups[k].group];
-
-        if (!is_held(group)) continue;
-        stall_lock(&group->lock);
-        worker_release(group);
-        pthread_mutex_unlock(&group->lock);
-    }
+    resume_groups(t);
     t->held_ns = clock_monotonic_ns() - start_ns;
     t->held_cpu_ns = clock_thread_ns() - cpu_ns;
     if (rc != 0) return error_set(error, rc, "cannot start snapshot: %s", error_name(rc));

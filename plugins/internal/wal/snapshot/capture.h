@@ -41,6 +41,9 @@ struct capture {
  * checkpoint_begin(). If a group is partly loaded or stays busy, it sets *ret_loading to true and
  * starts no checkpoint. */
 int capture_begin(struct capture *t, bool *ret_loading, struct error *error);
+/* capture_while_paused() calls run() while the data have exactly the committed writes and cannot
+ * change. It holds no lock during that call. It returns false instead if a group stays busy. */
+bool capture_while_paused(struct wal_node *w, void (*run)(void *arg), void *arg);
 /* capture_write_sections() writes the state that groups keep besides their keys, as of the
  * checkpoint: LOOM.ONCE tokens, staged uploads, scripts and saved replies. */
 int capture_write_sections(struct capture *t, struct error *error);

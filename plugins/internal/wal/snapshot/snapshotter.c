@@ -397,7 +397,7 @@ static void *snapshotter_main(void *arg)
     while (!s->stop) {
         const struct timespec until = deadline_after_ms(CLOCK_MONOTONIC, LOADING_MS);
 
-        if (s->state != SNAPSHOT_WANTED) pthread_cond_wait(&s->changed, &s->lock);
+        if (s->state != SNAPSHOT_WANTED || s->is_lent) pthread_cond_wait(&s->changed, &s->lock);
         else if (clock_boot_ms() >= s->paused_until_ms) take_requested(s);
         else pthread_cond_clockwait(&s->changed, &s->lock, CLOCK_MONOTONIC, &until);
     }
@@ -635,6 +635,56 @@ bool snapshotter_pause(struct wal_node *w)
     if (!is_paused && !w->settings.inline_snapshots) s->paused_until_ms = now_ms + PAUSE_MS;
     pthread_mutex_unlock(&s->lock);
     return is_paused;
+}
+
+/* set_lent() needs s->lock. */
+static void set_lent(struct snapshotter *s, bool is_lent)
+{
+    s->is_lent = is_lent;
+    pthread_mutex_lock(&s->wal_node->status_lock);
+    s->wal_node->status.snapshot_awaits_dump = is_lent;
+    pthread_mutex_unlock(&s->wal_node->status_lock);
+    pthread_cond_broadcast(&s->changed);
+}
+
+bool snapshotter_lend(struct wal_node *w, bool gives_way)
+{
+    struct snapshotter *s = __atomic_load_n(&w->snapshotter, __ATOMIC_ACQUIRE);
+
+    if (s == NULL) return true; /* The node is stopping, and takes no more snapshots. */
+    pthread_mutex_lock(&s->lock);
+    bool is_free = s->state == SNAPSHOT_IDLE || (s->state == SNAPSHOT_WANTED && !gives_way);
+
+    if (is_free) set_lent(s, true);
+    if (!gives_way) s->paused_until_ms = is_free ? 0 : clock_boot_ms() + PAUSE_MS;
+    pthread_mutex_unlock(&s->lock);
+    return is_free;
+}
+
+void snapshotter_delay(struct wal_node *w)
+{
+    struct snapshotter *s = __atomic_load_n(&w->snapshotter, __ATOMIC_ACQUIRE);
+
+    if (s == NULL) return;
+    pthread_mutex_lock(&s->lock);
+    s->paused_until_ms = clock_boot_ms() + PAUSE_MS;
+    pthread_mutex_unlock(&s->lock);
+}
+
+void snapshotter_take_back(struct wal_node *w)
+{
+    struct snapshotter *s = __atomic_load_n(&w->snapshotter, __ATOMIC_ACQUIRE);
+
+    if (s == NULL) return;
+    pthread_mutex_lock(&s->lock);
+    set_lent(s, false);
+    pthread_mutex_unlock(&s->lock);
+}
+
+bool snapshotter_is_urgent(struct wal_node *w)
+{
+    return !snapshotter_idle(w) && !LOAD_RELAXED(w->stopping) &&
+           (!wal_accepts(w->log) || wal_position(w->log) >= LOAD_RELAXED(w->limits.hurry_at));
 }
 
 bool snapshotter_has_failed(struct wal_node *w)

@@ -21,6 +21,7 @@ struct snapshotter {
     /* SNAPSHOT_WANTED and SNAPSHOT_AGAIN imply status.snapshot_running. */
     enum snapshotter_state state;
     bool stop;              /* Read atomically. */
+    bool is_lent;           /* True while a dump has the checkpoint. */
     bool must_catch_up;     /* True if the requested snapshot first waits for the cluster. */
     struct error result;    /* Result of the last snapshot. */
     struct retry retry;     /* Backoff for automatic snapshots. */

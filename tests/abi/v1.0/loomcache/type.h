@@ -145,6 +145,8 @@ struct loom_type {
      * with the type byte. The host appends the RDB version and the checksum. If the function is
      * NULL, the host implements DUMP and RESTORE itself: with encode() and decode() for an object,
      * and with validate() for a packed value. Only LoomCache can read that format.
+     * For an RDB file, the host calls dump() on another thread without a lock, as it does encode().
+     * call->argv[2] then names the server that should load the file, "redis" or "valkey".
      * Returns: the oldest RDB version that supports the encoding, or a negative LOOM_E_* code. */
     int (*dump)(struct loom_call *call, struct loom_writer *out);
 
