@@ -13,6 +13,7 @@
 #include "core/command/normalize.h"
 #include "core/store/access.h"
 #include "core/store/types.h"
+#include "plugins/common/pack.h"
 #include "plugins/common/rdb.h"
 #include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/keyspace/keyspace.h"
@@ -284,9 +285,22 @@ static void restore_as(struct call *call, enum payload_use use)
 static void run_restore(struct call *call) { restore_as(call, PAYLOAD_OF_DUMP); }
 static void run_loom_restore(struct call *call) { restore_as(call, PAYLOAD_OF_BACKUP); }
 
+/* has_foreign_type() returns true if the payload's type byte means something else to its writer
+ * than here. From 22 on, Redis and Valkey assign types independently. Type 22 is Valkey's here, and
+ * the higher ones are Redis'. */
+static bool has_foreign_type(struct loom_slice payload)
+{
+    enum { VALKEY_TYPE = 22, VALKEY_VERSION_MIN = 80 };
+    const uint8_t type = (uint8_t)payload.data[0];
+    const bool is_valkey =
+        le_get(payload.data + payload.len - RDB_TAIL_BYTES, 2) >= VALKEY_VERSION_MIN;
+
+    return is_valkey ? type > VALKEY_TYPE : type == VALKEY_TYPE;
+}
+
 /* normalize_restore() gives the payload an RDB version that every LoomCache release accepts. That
  * is safe because an encoding is the same in all versions that have it, and RESTORE validates the
- * content. */
+ * content. A payload with a foreign type keeps its version, and is refused for it. */
 static int normalize_restore(struct call *call, struct normalized *n)
 {
     uint32_t key = (uint32_t)call->command->first_key;
@@ -294,7 +308,7 @@ static int normalize_restore(struct call *call, struct normalized *n)
     if (call->argc <= key + 2) return 0; /* Nothing has checked the arity of a wrapped command. */
     struct loom_slice payload = call->argv[key + 2];
 
-    if (rdb_is_newer(payload)) {
+    if (rdb_is_newer(payload) && !has_foreign_type(payload)) {
         n->payload = blob_new(payload.len);
         if (n->payload == NULL) return LOOM_E_NOMEM;
         payload.data = memcpy(blob_data(n->payload), payload.data, payload.len);

@@ -10,12 +10,13 @@
 #include "plugins/common/rdb.h"
 #include "tools/loomctl/cli/print.h"
 
-#define REDIS_VERSION_MAX 14
 #define FIRST_CHECKSUMMED_VERSION 5
 #define CHUNK_BYTES (1u << 20)
 #define ID_BYTES 16 /* Size of a stream entry's ID. */
 
 enum { TYPE_HASH_EXPIRING = 22, TYPE_HASH_DRAFT = 23, TYPE_ARRAY = 28 };
+/* Types grow from 0, and opcodes down from 255. An unknown opcode need not be followed by a key. */
+enum { OPCODES_MIN = 128, REDIS_OPCODE_NO_EVICT = 241 };
 enum { LIST_NODE_PACKED = 2 };
 enum { PACKED_INT_32 = 2, PACKED_LZF = 3 };
 
@@ -24,6 +25,15 @@ enum { PACKED_INT_32 = 2, PACKED_LZF = 3 };
 static void note_damage(struct rdb_file *f, const char *reason)
 {
     if (f->rc == 0) f->rc = error_set(f->error, LOOM_E_CORRUPT, "invalid RDB data: %s", reason);
+}
+
+static void note_unknown(struct rdb_file *f, unsigned type)
+{
+    if (f->rc != 0) return;
+    f->rc = error_set(f->error, LOOM_E_UNSUPPORTED,
+                      "unknown RDB %s %u in version %u (%s): the rest of the file cannot be parsed",
+                      type >= OPCODES_MIN ? "opcode" : "value type", type, f->version,
+                      f->version >= RDB_FILE_VALKEY ? "Valkey" : "Redis");
 }
 
 /* consume_raw() adds the buffered bytes to the checksum, and discards them. */
@@ -274,9 +284,7 @@ static const char *pass_value(struct rdb_file *f, unsigned type)
         return "an array, a type that only Redis has";
     }
     if (shape != NULL) pass_shape(f, shape);
-    else if (f->rc == 0)
-        f->rc = error_set(f->error, LOOM_E_UNSUPPORTED,
-                          "unknown RDB value type %u: the rest of the file cannot be parsed", type);
+    else note_unknown(f, type);
     if (!valkey && (type == TYPE_HASH_EXPIRING || type == TYPE_HASH_DRAFT))
         return "a hash in the format of a release candidate of Redis 7.4";
     return NULL;
@@ -374,9 +382,14 @@ static void read_opcode(struct rdb_file *f, unsigned opcode, struct rdb_record *
         break;
     case RDB_OPCODE_SELECT: f->db = read_length(f); break;
     case RDB_OPCODE_END: read_end(f); break;
-    default:
+    case RDB_OPCODE_FUNCTION_DRAFT:
         f->rc = error_set(f->error, LOOM_E_UNSUPPORTED,
                           "unsupported function format of a Redis 7.0 release candidate");
+        break;
+    default:
+        if (opcode == REDIS_OPCODE_NO_EVICT && f->version < RDB_FILE_VALKEY)
+            ret->unsupported = "a protection from eviction for the next key";
+        else note_unknown(f, opcode);
     }
 }
 
@@ -398,7 +411,7 @@ int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
         ret->offset = f->input->offset - f->origin;
         ret->db = f->db;
         first = read_byte(f);
-        if (first >= RDB_OPCODE_KEY_META) read_opcode(f, first, ret);
+        if (first >= OPCODES_MIN) read_opcode(f, first, ret);
         else read_key(f, first, ret);
         if (f->rc == 0 && (f->raw.failed || f->text.failed))
             f->rc = error_set(f->error, LOOM_E_NOMEM, "out of memory");
@@ -428,11 +441,12 @@ int rdb_file_open(struct rdb_file *f, struct input *input, struct error *error)
     if (!known)
         return error_set(error, LOOM_E_CORRUPT,
                          "invalid header at offset 0: the file is not an RDB file");
-    if (valkey ? f->version != RDB_FILE_VALKEY : f->version == 0 || f->version > REDIS_VERSION_MAX)
-        return error_set(
-            error, LOOM_E_UNSUPPORTED,
-            "unsupported RDB version %u at offset 0: expected 1 to %d (Redis) or %d (Valkey)",
-            f->version, REDIS_VERSION_MAX, RDB_FILE_VALKEY);
+    /* A new version adds types and opcodes, and keeps the meaning of the existing ones. */
+    if (f->version == 0 || valkey != (f->version >= RDB_FILE_VALKEY))
+        return error_set(error, LOOM_E_UNSUPPORTED,
+                         "unsupported RDB version %u at offset 0: Redis has the versions 1 to %d, "
+                         "and Valkey the later ones",
+                         f->version, RDB_FILE_VALKEY - 1);
     return 0;
 }
 

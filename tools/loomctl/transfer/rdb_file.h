@@ -1,5 +1,5 @@
-/* This reader parses an RDB file key by key. It supports Redis up to RDB version 14 (Redis 8.8),
- * and Valkey's version 80 (Valkey 9).
+/* This reader parses an RDB file key by key. It knows the records of Redis' version 14 (Redis 8.8)
+ * and of Valkey's version 80 (Valkey 9), and reads any later version that has only such records.
  *
  *   | "REDIS0011" or "VALKEY080" | record ... | 0xff | CRC-64, little-endian; 0 if unused |
  *

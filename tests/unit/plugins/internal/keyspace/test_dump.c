@@ -245,6 +245,18 @@ Test(dump, restore_options)
 
 /* ---- what is not a payload ------------------------------------------------------------------ */
 
+/* Valkey's type 22 and Redis' type 24 are hashes, and the other server may give these numbers another meaning. This
+ * fixture has no hashes, so a payload that reaches the types has a bad format. */
+Test(dump, a_type_of_the_other_server_is_not_misread)
+{
+    char valkey[32] = "\26\1\1f\1v\377\377\377\377\377\377\377\377", redis[32] = "\30\0\0\0\0\0\1\0\0\1\0\1f\1v";
+
+    cr_expect_str_eq(restore("k", payload_of(valkey, 14, 81), "REPLACE"), ERROR("ERR Bad data format"));
+    cr_expect_str_eq(restore("k", payload_of(valkey, 14, 12), "REPLACE"), BAD_SUM);
+    cr_expect_str_eq(restore("k", payload_of(redis, 15, 17), "REPLACE"), ERROR("ERR Bad data format"));
+    cr_expect_str_eq(restore("k", payload_of(redis, 15, 81), "REPLACE"), BAD_SUM);
+}
+
 Test(dump, versions_and_checksums)
 {
     char bytes[64];

@@ -89,8 +89,39 @@ Test(rdb_file, versions)
     cr_assert_str_eq(output, "k 0 0\nstream 0");
     read_all("REDIS0009\6\1k", 12, output, sizeof output);
     cr_assert(strstr(output, "offset 9, database 0, key \"k\": unknown RDB value type 6") == output, "%s", output);
-    cr_assert_eq(read_all("REDIS0015\377", 10, output, sizeof output), LOOM_E_UNSUPPORTED);
-    cr_assert_eq(read_all("VALKEY081\377", 10, output, sizeof output), LOOM_E_UNSUPPORTED);
+}
+
+Test(rdb_file, a_newer_version_needs_known_records)
+{
+#define CASE(records, expected)                                                                                        \
+    {                                                                                                                  \
+        records "\377\0\0\0\0\0\0\0\0", sizeof records + 8, expected                                                   \
+    }
+    static const struct {
+        const char *file;
+        size_t bytes;
+        const char *expected;
+    } cases[] = {
+        CASE("REDIS0015\0\1k\1v", "k 0 0\nstream 0"),
+        CASE("REDIS0079\0\1k\1v", "k 0 0\nstream 0"),
+        CASE("VALKEY081\26\1h\1\1f\1v" EIGHT, "h 22 0\nstream 0"),
+        CASE("REDIS0016\361\0\1k\1v", "-: a protection from eviction for the next key\nk 0 0\n"),
+        CASE("REDIS0015\36\1k\1v", "key \"k\": unknown RDB value type 30 in version 15 (Redis)"),
+        CASE("REDIS0015\362\377\377", "offset 9: unknown RDB opcode 242 in version 15 (Redis)"),
+        CASE("VALKEY081\27\1k\1v", "unknown RDB value type 23 in version 81 (Valkey)"),
+        CASE("VALKEY082\31\1k" EIGHT "\1v", "unknown RDB value type 25 in version 82 (Valkey)"),
+        CASE("VALKEY082\361\0\1k\1v", "unknown RDB opcode 241 in version 82 (Valkey)"),
+        CASE("REDIS0080", "unsupported RDB version 80"),
+        CASE("VALKEY079", "unsupported RDB version 79"),
+        CASE("REDIS0000", "unsupported RDB version 0"),
+    };
+#undef CASE
+    char output[2048];
+
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        read_all(cases[i].file, cases[i].bytes, output, sizeof output);
+        cr_assert(strstr(output, cases[i].expected) != NULL, "case %zu: %s", i, output);
+    }
 }
 
 Test(rdb_file, no_cut_and_no_flipped_bit_passes)
