@@ -71,7 +71,7 @@ struct conn {
     void *slots[CONN_SLOTS]; /* The data of modules (client_ops.h). */
     /* The state for yielding to blocked clients (conn_priority.h), or NULL until it is needed. */
     struct priority_client *priority;
-    /* The address given to conn_open_relayed(), or NULL. It is written under conns_lock. */
+    /* The address of a client that a plugin relays, or NULL. It is written under conns_lock. */
     struct sockaddr_storage *relayed_peer;
     uint64_t created_ms, active_ms; /* Unix times of creation and of the last activity. */
     uint64_t read_ms;               /* The last time at which it was seen to read unsent replies. */
@@ -113,12 +113,6 @@ struct conn *conn_open(struct loop *loop, int fd);
  * is its own client. The connection needs no password, and is accepted even if server.max_clients
  * is reached. */
 void conn_open_trusted(struct loop *loop, int fd);
-/* conn_open_relayed() creates a connection for one end of a socket pair, through which this process
- * relays the commands of a remote peer. The connection logs in like any other, and is logged,
- * throttled and listed under the peer's address. The caller must limit the number of such
- * connections, because server.max_clients does not. On failure the function closes fd and returns
- * NULL. */
-struct conn *conn_open_relayed(struct loop *loop, int fd, const struct sockaddr_storage *peer);
 /* conn_serve_reads() serves the input that was read in this event-loop iteration. */
 void conn_serve_reads(struct loop *loop);
 /* conn_on_iteration_end() is the libuv callback that calls conn_serve_reads() after polling. */

@@ -101,20 +101,3 @@ void conn_open_trusted(struct loop *loop, int fd)
     conn->session.authenticated = conn->login.is_trusted = true;
     unauth_remove(conn);
 }
-
-struct conn *conn_open_relayed(struct loop *loop, int fd, const struct sockaddr_storage *peer)
-{
-    loop_count_client(loop, 1);
-    struct conn *conn = conn_open(loop, fd);
-    struct sockaddr_storage *copy = conn != NULL ? mem_alloc(MEM_CONN, sizeof *copy) : NULL;
-
-    if (copy == NULL) {
-        if (conn != NULL) conn_close(conn, "out of memory");
-        return NULL;
-    }
-    *copy = *peer;
-    pthread_mutex_lock(&loop->conns_lock);
-    conn->relayed_peer = copy;
-    pthread_mutex_unlock(&loop->conns_lock);
-    return conn;
-}

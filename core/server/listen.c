@@ -29,8 +29,8 @@
  * server.max_clients. */
 #define EXCESS_MAX 8
 #define EXCESS_ATTEMPTS 4
-/* The sleep while that queue is full or memory is short. Without it the loop would spin, because
- * the listener stays readable. */
+/* The sleep while that queue is full, memory is short or clients are delayed. Without it the loop
+ * would spin, because the listener stays readable. */
 #define EXCESS_WAIT_US 100
 
 struct listener {
@@ -46,6 +46,7 @@ struct listeners {
     /* The number of open handles. The struct is freed when the last one has closed. */
     uint32_t n;
     int reserve_fd;
+    uint64_t delayed_until_ns;
 };
 
 /* ---- accepting ------------------------------------------------------------------------------- */
@@ -168,6 +169,18 @@ static int accept_reserved(struct listeners *all, int listening)
     return fd;
 }
 
+void listeners_delay(struct server *server, uint32_t ms)
+{
+    if (server->listeners != NULL)
+        server->listeners->delayed_until_ns = clock_monotonic_ns() + ms * 1000000ull;
+}
+
+bool listeners_are_delayed(const struct server *server)
+{
+    return LOAD_RELAXED(server->n_loading) > 0 && !LOAD_RELAXED(server->stopping) &&
+           server->listeners != NULL && clock_monotonic_ns() < server->listeners->delayed_until_ns;
+}
+
 static void accept_some(struct listener *listener)
 {
     struct listeners *all = listener->all;
@@ -178,7 +191,7 @@ static void accept_some(struct listener *listener)
         bool lacks_memory =
             LOAD_RELAXED(server->n_clients) >= CLIENTS_ALWAYS_ACCEPTED && !mem_is_available(0);
 
-        if (LOAD_RELAXED(crowded->unauth.n_excess) >= EXCESS_MAX ||
+        if (LOAD_RELAXED(crowded->unauth.n_excess) >= EXCESS_MAX || listeners_are_delayed(server) ||
             (lacks_memory && LOAD_RELAXED(server->shortage_ms) < SHORTAGE_WAIT_MS)) {
             usleep(EXCESS_WAIT_US);
             return;

@@ -5,6 +5,8 @@
 
 #include "core/server/server.h"
 
+#define LISTEN_SHORT_LOAD_MS 200 /* The delay for a load that may turn out to be long. */
+
 struct listeners;
 
 /* listeners_open() opens a listener on each address of server.bind. It refuses a non-loopback
@@ -16,6 +18,11 @@ int listeners_open(struct server *server, struct listeners **ret, struct error *
 /* listeners_close() stops accepting connections. The handles close in a later event-loop iteration.
  * listeners may be NULL. */
 void listeners_close(struct listeners *listeners);
+/* listeners_delay() leaves new clients in the backlog until the data are loaded, but for at most
+ * `ms` from now, so that a short load is not answered with -LOADING. It replaces an earlier
+ * delay. listeners_are_delayed() returns true meanwhile. */
+void listeners_delay(struct server *server, uint32_t ms);
+bool listeners_are_delayed(const struct server *server);
 /* listeners_accept() accepts clients on another thread, while the control thread cannot. */
 void listeners_accept(struct listeners *listeners);
 

@@ -33,6 +33,11 @@ static const struct socket_config *socket_config_of(const struct config *config)
 static void on_client(uv_poll_t *poll, int status, int events)
 {
     struct server *server = poll->data;
+
+    if (listeners_are_delayed(server)) {
+        usleep(PAUSE_US);
+        return;
+    }
     /* cppcheck-suppress nullPointer ; the address is not wanted */
     int fd = accept4(admin_of(server)->socket.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
 

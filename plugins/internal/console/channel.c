@@ -51,10 +51,31 @@ static void channel_audit(struct conn *conn, const struct channel_end *end)
     conn_close(conn, "the audit log refused a change of the console");
 }
 
+/* channel_open_conn() creates the connection for one end of a socket pair. It logs in like any
+ * other, and is logged, throttled and listed under the peer's address. server.max_clients does not
+ * limit it. On failure the function closes fd and returns NULL. */
+static struct conn *channel_open_conn(struct loop *loop, int fd,
+                                      const struct sockaddr_storage *peer)
+{
+    loop_count_client(loop, 1);
+    struct conn *conn = conn_open(loop, fd);
+    struct sockaddr_storage *copy = conn != NULL ? mem_alloc(MEM_CONN, sizeof *copy) : NULL;
+
+    if (copy == NULL) {
+        if (conn != NULL) conn_close(conn, "out of memory");
+        return NULL;
+    }
+    *copy = *peer;
+    pthread_mutex_lock(&loop->conns_lock);
+    conn->relayed_peer = copy;
+    pthread_mutex_unlock(&loop->conns_lock);
+    return conn;
+}
+
 static void channel_serve_end(struct loop *loop, void *arg)
 {
     struct channel_end *end = arg;
-    struct conn *conn = conn_open_relayed(loop, end->fd, &end->peer);
+    struct conn *conn = channel_open_conn(loop, end->fd, &end->peer);
 
     if (conn != NULL) {
         STORE_RELAXED(conn->session.proto, 3);

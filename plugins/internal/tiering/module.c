@@ -5,6 +5,7 @@
 
 #include "core/base/log.h"
 #include "core/server/conn_requests.h"
+#include "core/server/listen.h"
 #include "core/server/run.h"
 #include "plugins/internal/tiering/tier.h"
 #include "plugins/internal/tiering/tiering.h"
@@ -77,6 +78,7 @@ static int tiering_attach(struct server *server, struct error *error)
         return error_set(error, LOOM_E_IO,
                          "cannot start the storage backend: uv_async_init() failed");
     own->loaded.data = server;
+    listeners_delay(server, LISTEN_SHORT_LOAD_MS);
     server_enable_filter(server, &waiting_filter, true);
     return tier_start(server->store, error);
 }

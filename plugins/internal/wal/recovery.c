@@ -1,14 +1,17 @@
-/* This file runs recovery on its own thread and logs its progress. Clients receive -LOADING in the
- * meantime. */
+/* This file runs recovery on its own thread and logs its progress. New clients wait for a short
+ * recovery, and receive -LOADING during a longer one. */
 #include <inttypes.h>
 
 #include "core/base/log.h"
+#include "core/server/listen.h"
 #include "plugins/internal/wal/clock_file.h"
 #include "plugins/internal/wal/recovery/fit.h"
 #include "plugins/internal/wal/state/node.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
 #define PROGRESS_MS 1000
+/* Clients wait this long for a recovery that finds no data, which only creates and syncs files. */
+#define EMPTY_RECOVERY_MS 10000
 #define EVICTING_MS 100
 #define CATCH_UP_NS 30000000000u
 /* Recovery is stuck after this many reports without progress. One entry can take long to replay. */
@@ -44,6 +47,9 @@ static void on_progress(uv_timer_t *timer)
 
     STORE_RELAXED(r->n_idle_reports, is_idle ? r->n_idle_reports + 1 : 0);
     r->seen_bytes = status.done_bytes;
+    if (status.replayed_entries > 0 || (status.phase == WAL_NODE_LOADING && status.all_bytes > 0) ||
+        status.disk_fault != DISK_FAULT_NONE)
+        listeners_delay(r->server, 0);
     LOG_INFO("persistence",
              "recovery in progress: %s: %u %%, %" PRIu64 " of %" PRIu64 " MiB, %" PRIu64
              " entries, %.0f entries/s",
@@ -146,7 +152,9 @@ int recovery_begin(struct server *server, struct error *error)
             "cannot start the recovery thread: check the limit on threads (ulimit -u)");
     r->running = true;
     disk_monitor_start(server);
-    uv_timer_start(&r->progress, on_progress, PROGRESS_MS, PROGRESS_MS);
+    listeners_delay(server, EMPTY_RECOVERY_MS);
+    uv_update_time(&server->uv); /* The loop has not run yet, so its time is that of the start. */
+    uv_timer_start(&r->progress, on_progress, LISTEN_SHORT_LOAD_MS, PROGRESS_MS);
     return 0;
 }
 

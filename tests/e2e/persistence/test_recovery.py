@@ -8,9 +8,9 @@ import subprocess
 
 from kit import where
 from kit.durable import BATCH, Durable, ask_all, picture
-from kit.preload import held_replay
+from kit.preload import held_replay, preloaded
 from kit.until import until
-from kit.wire import Closed, Refused, command
+from kit.wire import Closed, Refused, Wire, command
 
 MIB = 1 << 20
 
@@ -72,6 +72,19 @@ def load_much(durable):
             wire.send(batch)
             assert wire.reply() == "OK"
     return 20 * 1000
+
+
+def test_an_empty_node_delays_its_first_replies(scene):
+    """The slow disk makes the recovery outlast the delay that applies to a node with data."""
+    switch, path = scene.file("slow", ""), scene.directory / "s"
+    node = Durable(scene, server__admin_socket=path).start(wait=False, env=preloaded(sync_slow=switch))
+    until(lambda: path.exists() and node.listens(), "the listeners")
+    with node.wire() as wire, Wire(path) as local:
+        wire.send(command("PING"))
+        local.send(command("GET", "a"))
+        node.wait_log("recovery in progress")
+        switch.unlink()
+        assert wire.reply() == "PONG" and local.reply() is None
 
 
 def test_loading(scene):
