@@ -76,16 +76,6 @@ void stats_count_error(struct executor *x, const struct command *def, struct loo
     METRIC_ADD(x->n_errors, 1);
 }
 
-void stats_count_nested(struct executor *x, const struct command *def, bool has_run,
-                        bool has_failed)
-{
-    struct command_stats *stats = &x->stats[command_stats_index(def)];
-
-    if (has_run) METRIC_ADD(stats->calls, 1);
-    else METRIC_ADD(stats->rejected, 1);
-    if (has_run && has_failed) METRIC_ADD(stats->failed, 1);
-}
-
 static bool count_if_error(struct executor *x, const struct command *def,
                            struct loom_slice reply_start)
 {

@@ -16,10 +16,6 @@ void stats_count_calls(struct executor *x, const struct command *def, uint64_t n
 /* stats_count_error() counts an error reply. `text` is the error without its leading '-'. `def` is
  * the command that failed, or NULL if no command ran. */
 void stats_count_error(struct executor *x, const struct command *def, struct loom_slice text);
-/* stats_count_nested() counts a command that a script has called, on the node that runs the script.
- * Its time is attributed to the script. If has_run is false, the command counts as rejected. */
-void stats_count_nested(struct executor *x, const struct command *def, bool has_run,
-                        bool has_failed);
 /* stats_count_run() counts one call that took ns nanoseconds, and reports it if it was slow.
  * It also counts an error if reply_start, the beginning of the reply, is one. */
 void stats_count_run(const struct call *call, struct loom_slice reply_start, uint64_t ns);

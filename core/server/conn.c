@@ -313,6 +313,8 @@ static void limits_of(const struct conn *conn, struct resp_limits *ret)
     ret->max_command_bytes = LOAD_RELAXED(limits->query_buffer_max);
 }
 
+typeof(execute_batch) *conn_execute_batch = execute_batch;
+
 static inline void run_batch(struct conn *conn, const struct execute_item *items, size_t n)
 {
     struct loop *loop = conn->loop;
@@ -320,7 +322,7 @@ static inline void run_batch(struct conn *conn, const struct execute_item *items
     METRIC_ADD(loop->stats.commands, n);
     METRIC_ADD(conn->session.n_commands, n);
     conn->input_waited_ms = 0; /* The next request has its own time limit. */
-    execute_batch(&loop->executor, &conn->session, &loop->reply, items, n, loop->now_ms);
+    conn_execute_batch(&loop->executor, &conn->session, &loop->reply, items, n, loop->now_ms);
     resp_release(&loop->batch);
     if (conn->unauth.listed) unauth_count_command(conn);
 }

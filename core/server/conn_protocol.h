@@ -36,6 +36,9 @@ struct conn_protocol_ops {
 
 /* conn_execute() executes n commands into loop->reply, and then releases loop->batch. */
 void conn_execute(struct conn *conn, const struct execute_item *items, size_t n);
+/* This function gets the commands of all protocols once, on arrival. One plugin may wrap it during
+ * startup, and may change the items' arguments. Other nodes pay no instruction for that. */
+extern typeof(execute_batch) *conn_execute_batch;
 
 /* conn_input_bytes() returns the memory of the connection's incomplete command. */
 static inline size_t conn_input_bytes(const struct conn *conn)

@@ -9,6 +9,8 @@
 
 #include "tools/launcher/redis.h"
 
+#define DATABASES 16
+
 /* ---- values ---------------------------------------------------------------------------------- */
 
 /* next_word() removes the first word from a list that is separated by spaces. */
@@ -160,6 +162,75 @@ static void apply_slow_log(struct redis_config *config, struct directive *direct
                  *value == '-' ? "off" : launcher_format("%" PRIu64 "us", us), directive->origin);
 }
 
+/* An LRM policy may evict the same keys as its LRU counterpart, and only orders them differently. */
+static void apply_policy(struct redis_config *config, struct directive *directive)
+{
+    const char *policy = parse_choice(
+        only_value(directive),
+        "noeviction allkeys-lru allkeys-lfu allkeys-random allkeys-lrm=allkeys-lru volatile-lru "
+        "volatile-lfu volatile-random volatile-lrm=volatile-lru volatile-ttl",
+        directive->origin);
+
+    (void)config;
+    if (strcasecmp(policy, directive->values[0]) != 0)
+        launcher_log("warning: %s: replaced with %s", directive->origin, policy);
+    settings_put("eviction.policy", policy, directive->origin);
+}
+
+static void apply_databases(struct redis_config *config, struct directive *directive)
+{
+    uint64_t n = parse_number(only_value(directive), false, directive->origin);
+
+    (void)config;
+    if (n == 0) launcher_fail("%s: expected at least 1", directive->origin);
+    settings_drop("launcher.lacks_databases");
+    if (n <= DATABASES) return;
+    launcher_log("warning: %s: LoomCache has only the databases 0 to %d. Clients cannot select "
+                 "any other",
+                 directive->origin, DATABASES - 1);
+    settings_put("launcher.lacks_databases", "true", directive->origin);
+}
+
+/* Only the node knows the commands, so it checks the names (plugins/internal/acl/renames.h). */
+static void apply_rename(struct redis_config *config, struct directive *directive)
+{
+    const char *earlier = settings_get("launcher.renames");
+
+    (void)config;
+    redis_split_value(directive);
+    if (directive->n_values != 2)
+        launcher_fail("%s: expected a command, and its new name or \"\"", directive->origin);
+    if (strpbrk(directive->values[0], " =") != NULL || strchr(directive->values[1], ' ') != NULL)
+        launcher_fail("%s: expected names without spaces, and no = in the first",
+                      directive->origin);
+    settings_put("launcher.renames",
+                 launcher_format("%s%s%s=%s", earlier != NULL ? earlier : "",
+                                 earlier != NULL ? " " : "", directive->values[0],
+                                 directive->values[1]),
+                 directive->origin);
+}
+
+/* Charts load the modules that come with Redis 8 and Valkey's bundle, whether they are used or not.
+ * They only add commands and types, so neither a client nor an import can miss one silently. Any
+ * other module might authenticate users, or change what a command does. */
+static void apply_module(struct redis_config *config, struct directive *directive)
+{
+    static const char bundled[] = "rejson.so redisbloom.so redisearch.so redistimeseries.so "
+                                  "libjson.so libvalkey_bloom.so libsearch.so";
+
+    (void)config;
+    redis_split_value(directive);
+    const char *file = directive->n_values > 0 ? basename(directive->values[0]) : "";
+
+    if (!lists_word(bundled, file))
+        launcher_fail("%s: not supported by LoomCache. Redis modules do not load, but JSON and "
+                      "Bloom filters are built in. Remove it if no client needs another module",
+                      directive->origin);
+    launcher_log("warning: %s: %s is not loaded. JSON.* and BF.* are built in, and the other "
+                 "commands of modules are unknown",
+                 directive->origin, file);
+}
+
 /* ---- the tables ------------------------------------------------------------------------------ */
 
 struct rule {
@@ -183,6 +254,10 @@ static const struct rule rules[] = {
     {"client-output-buffer-limit", .apply = apply_output_limit},
     {"maxmemory-clients", .apply = apply_client_memory},
     {"slowlog-log-slower-than commandlog-execution-slower-than", .apply = apply_slow_log},
+    {"maxmemory-policy", .apply = apply_policy},
+    {"databases", .apply = apply_databases},
+    {"rename-command", .apply = apply_rename},
+    {"loadmodule", .apply = apply_module},
 
     {"dbfilename", FIELD(dbfilename)},
     {"appendfilename", FIELD(appendfilename)},
@@ -213,9 +288,6 @@ static const struct rule rules[] = {
     {"availability-zone", .setting = "node.zone"},
     {"maxmemory", .setting = "storage.max_memory", REDIS_SIZE, "B"},
     {"activedefrag", .setting = "storage.compact", REDIS_BOOL},
-    {"maxmemory-policy", .setting = "eviction.policy", REDIS_CHOICE,
-     "noeviction allkeys-lru allkeys-lfu allkeys-random volatile-lru volatile-lfu volatile-random "
-     "volatile-ttl"},
     {"appendfsync", .setting = "persistence.sync", REDIS_CHOICE,
      "always everysec=interval no=never"},
     {"tracking-table-max-keys", .setting = "tracking.max_keys", REDIS_NUMBER, "", UINT32_MAX},
@@ -262,19 +334,15 @@ static const struct refusal {
     {"min-replicas-to-write min-slaves-to-write", "0", USE_CLUSTER},
     {"cluster-enabled", "no", USE_CLUSTER},
     {"sentinel", NULL, "A LoomCache cluster fails over without Sentinel (docs/guides/cluster.md)"},
-    {"loadmodule", NULL,
-     "Redis modules do not load, but JSON and Bloom filters are built in. Remove it if no client "
-     "needs another module"},
-    {"rename-command", NULL,
-     "Deny the command with an ACL rule instead, such as: user default on >PASSWORD ~* &* +@all "
-     "-flushall"},
-    {"databases", "1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16", "There are always 16 databases"},
     {"unixsocketgroup", "", "Give the socket's directory that group and the setgid bit instead"},
     {"tls-ca-cert-dir", "", "Put the certificates into one file, and name it in tls-ca-cert-file"},
     {"tls-client-key-file-pass", "", "Give both keys the password in tls-key-file-pass"},
     {"locale-collate", "C,C.UTF-8,C.utf8,POSIX,", "SORT ALPHA always compares bytes"},
     {"client-default-resp", "2", "Let the clients send HELLO 3"},
     {"lua-enable-insecure-api lua-enable-deprecated-api", "no", "Remove it"},
+    {"preload-file", "", "Load the file with loomctl import"},
+    {"tls-alt-cert-file tls-alt-key-file tls-alt-key-file-pass tls-expected-peer-name tls-groups",
+     "", "Remove it"},
     {"gopher-enabled", "no", "Remove it"},
     {"rdma-port socket-mark-id", "0", "Remove it"},
 };

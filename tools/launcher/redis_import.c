@@ -64,6 +64,11 @@ static char *const *private_environment(void)
               slice_begins(entry, "NOTIFY_SOCKET=")))
             text_add_bytes(&kept, at, sizeof *at);
     }
+    const char *renames = settings_get("launcher.renames"); /* An AOF has the new names. */
+
+    if (renames != NULL)
+        text_add_bytes(&kept, &(char *){launcher_format("LOOMCTL_SOURCE_RENAMES=%s", renames)},
+                       sizeof(char *));
     text_add_bytes(&kept, &(char *){NULL}, sizeof(char *));
     return (void *)launcher_string(&kept);
 }

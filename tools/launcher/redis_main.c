@@ -11,6 +11,7 @@
 #define DEFAULT "the default configuration"
 /* The image sets this variable, because the official images turn protected mode off. */
 #define ALLOW_OPEN "LOOMCACHE_SERVER_ALLOW_OPEN"
+#define RENAMES_OMITTED "rename-command is omitted. Deny these commands with ACL rules instead."
 
 static void answer_simple_option(const char *arg)
 {
@@ -168,6 +169,10 @@ static void print_ini(void)
          "import.");
     if (settings_get("tls.key_password") != NULL)
         puts("# tls.key_password is omitted. Set tls.key_password_file.");
+    if (settings_get("launcher.renames") != NULL) {
+        puts("# " RENAMES_OMITTED);
+        launcher_log("warning: " RENAMES_OMITTED);
+    }
     settings_drop("tls.key_password");
     settings_drop("launcher.");
     fputs(settings_render(), stdout);

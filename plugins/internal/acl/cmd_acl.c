@@ -5,6 +5,7 @@
 #include "core/command/call.h"
 #include "core/server/cmd_defs.h"
 #include "plugins/internal/acl/acl.h"
+#include "plugins/internal/acl/renames.h"
 
 #define GENPASS_BITS 256
 #define GENPASS_BITS_MAX 4096
@@ -129,7 +130,7 @@ static void run_dryrun(struct call *call)
 {
     struct user *user = user_table_find(user_table_of(call), call->argv[2], NULL);
     const struct loom_slice *argv = call->argv + 3;
-    const struct command *def = command_find(argv[0]);
+    const struct command *def = renames_find(argv[0]);
     uint32_t argc = call->argc - 3;
     char text[REFUSAL_TEXT_BYTES];
     struct refusal refusal;

@@ -7,23 +7,33 @@
 #include "core/command/unit.h"
 #include "plugins/common/glob.h"
 #include "plugins/internal/acl/category.h"
+#include "plugins/internal/acl/renames.h"
 
 #define COMMAND_WORK_BYTES 65536u /* This is charged for describing one command. */
 
-static void run_command(struct call *call)
+/* As in Redis, a renamed command is listed under its original name, and a disabled one is not. */
+static size_t count_listed(void)
 {
-    reply_array(call->reply, command_count());
-    for (size_t i = 0; i < command_count(); i++)
-        introspect_reply_command(call->reply, command_at(i));
+    size_t n = 0;
+
+    for (size_t i = 0; i < command_count(); i++) n += !renames_disable(command_at(i));
+    return n;
 }
 
-static void run_count(struct call *call) { reply_int(call->reply, (int64_t)command_count()); }
+static void run_command(struct call *call)
+{
+    reply_array(call->reply, count_listed());
+    for (size_t i = 0; i < command_count(); i++)
+        if (!renames_disable(command_at(i))) introspect_reply_command(call->reply, command_at(i));
+}
+
+static void run_count(struct call *call) { reply_int(call->reply, (int64_t)count_listed()); }
 
 /* find_by_name() finds a command, or a subcommand if the name has the form "config|get". */
 static const struct command *find_by_name(struct loom_slice name)
 {
     struct loom_slice child = name, parent = slice_cut(&child, '|');
-    const struct command *command = command_find(parent);
+    const struct command *command = renames_find(parent);
 
     return command != NULL && parent.len < name.len ? command_child(command, child) : command;
 }
@@ -44,10 +54,10 @@ static void run_command_info(struct call *call)
 
 static void run_docs(struct call *call)
 {
-    size_t header_at = reply_later(call->reply), n = 0;
+    size_t header_at = reply_later(call->reply), n = call->argc == 2 ? count_listed() : 0;
 
-    for (; call->argc == 2 && n < command_count(); n++)
-        introspect_reply_docs(call->reply, command_at(n));
+    for (size_t i = 0; call->argc == 2 && i < command_count(); i++)
+        if (!renames_disable(command_at(i))) introspect_reply_docs(call->reply, command_at(i));
     for (uint32_t i = 2; i < call->argc && !unit_charge(COMMAND_WORK_BYTES); i++) {
         const struct command *command = find_by_name(call->argv[i]);
         if (command != NULL) introspect_reply_docs(call->reply, command);
@@ -104,7 +114,8 @@ static void run_command_list(struct call *call)
         return;
     }
     header_at = reply_later(call->reply);
-    for (size_t i = 0; i < command_count(); i++) n += list_names(call, glob, command_at(i));
+    for (size_t i = 0; i < command_count(); i++)
+        if (!renames_disable(command_at(i))) n += list_names(call, glob, command_at(i));
     glob_free(glob);
     reply_array_at(call->reply, header_at, n);
 }

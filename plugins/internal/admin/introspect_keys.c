@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "plugins/internal/acl/category.h"
+#include "plugins/internal/acl/renames.h"
 #include "plugins/internal/admin/introspect.h"
 #include "plugins/internal/admin/introspect_traits.h"
 #include "plugins/internal/common/command_properties.h"
@@ -215,7 +216,7 @@ static struct loom_slice query_flags(const struct key_query *q, size_t run)
  * it replies with an error. */
 static bool query_begin(struct call *call, struct key_query *q)
 {
-    const struct command *command = command_find(call->argv[2]);
+    const struct command *command = renames_find(call->argv[2]);
 
     if (command != NULL && command->children != NULL && call->argc > 3)
         command = command_child(command, call->argv[3]);

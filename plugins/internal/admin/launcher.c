@@ -5,11 +5,16 @@
 #include <unistd.h>
 
 #include "core/base/log.h"
+#include "core/server/conn_protocol.h"
+#include "core/server/loop.h"
+#include "plugins/internal/acl/renames.h"
 #include "plugins/internal/admin/admin.h"
 
 struct launcher_config {
     const char *save, *pid_file;
+    const char *renames;
     bool appendonly, daemonize;
+    bool lacks_databases;
     uint32_t debug, module; /* Each is an enum protection. */
 };
 
@@ -43,6 +48,10 @@ static const struct config_def launcher_settings[] = {
                .option.choices = protection_choices, .redis = "enable-debug-command"),
     CONFIG_DEF("launcher", "module", CHOICE, module, "no", 0, 0, "Redis' enable-module-command.",
                .option.choices = protection_choices, .redis = "enable-module-command"),
+    CONFIG_DEF("launcher", "renames", STR, renames, "", 0, OPTION_TEXT_MAX - 1,
+               "Redis' rename-command, as in acl/renames.h.", .secret = true),
+    CONFIG_DEF("launcher", "lacks_databases", BOOL, lacks_databases, "false", 0, 0,
+               "True if Redis' databases is above 16."),
     {0},
 };
 #undef CONFIG_VALUES
@@ -59,7 +68,7 @@ bool launcher_is_used(const struct config *config)
 static const struct launcher_config *launcher_config_of(const struct config *config)
 {
     static const struct launcher_config unused = {
-        .pid_file = "", .debug = ENABLED_FOR_ALL, .module = ENABLED_FOR_ALL};
+        .pid_file = "", .renames = "", .debug = ENABLED_FOR_ALL, .module = ENABLED_FOR_ALL};
 
     return launcher_is_used(config) ? config_values(config, &launcher_table) : &unused;
 }
@@ -106,6 +115,33 @@ bool launcher_permits(struct call *call)
                       "%s command not allowed. Restart the server with enable-%s-command yes, or "
                       "with local for local clients",
                       is_debug ? "DEBUG" : "PLUGIN LOAD", is_debug ? "debug" : "module");
+}
+
+/* ---- rename-command -------------------------------------------------------------------------- */
+
+int launcher_check_renames(const struct config *config, struct error *error)
+{
+    return renames_check(launcher_config_of(config)->renames, error);
+}
+
+/* The node is itself the client of a trusted connection, so it uses the original names. */
+static size_t execute_renamed(struct executor *x, struct session *session, struct reply *reply,
+                              const struct execute_item *items, size_t n, uint64_t now_ms)
+{
+    struct conn *conn = conn_of(session);
+
+    for (size_t i = 0; i < n && !conn->login.is_trusted; i++)
+        renames_translate(items[i].argc, (struct loom_slice *)(uintptr_t)items[i].argv,
+                          &conn->loop->batch.scratch);
+    return execute_batch(x, session, reply, items, n, now_ms);
+}
+
+int launcher_load_renames(struct server *server, struct error *error)
+{
+    int rc = renames_load(launcher_config_of(server->config)->renames, error);
+
+    conn_execute_batch = renames_exist ? execute_renamed : execute_batch;
+    return rc;
 }
 
 /* ---- the process ----------------------------------------------------------------------------- */

@@ -15,6 +15,9 @@ bool launcher_is_used(const struct config *config);
 /* launcher_permits() enforces enable-debug-command and enable-module-command. It replies if it
  * returns false. [any-thread] */
 bool launcher_permits(struct call *call);
+/* These functions validate and apply the directives rename-command (acl/renames.h). */
+int launcher_check_renames(const struct config *config, struct error *error);
+int launcher_load_renames(struct server *server, struct error *error);
 
 /* As in Redis, a pid file that cannot be written causes only a warning. */
 int launcher_write_pid(struct server *server, struct error *error);

@@ -1,4 +1,5 @@
 /* This file decides which keys a user of the console may see (see console.h). */
+#include "plugins/internal/acl/renames.h"
 #include "plugins/internal/admin/socket.h"
 #include "plugins/internal/console/console.h"
 
@@ -22,7 +23,8 @@ bool console_may_run(const struct console_request *request, uint32_t argc,
     const struct command *def = command_resolve(argc, argv);
     const struct permissions *limits = request->user->limits;
 
-    if (def == NULL ||
+    /* The console knows only the original names. */
+    if (def == NULL || renames_find(argv[0]) != command_find(argv[0]) ||
         ((def->flags & COMMAND_ADMIN) && admin_socket_is_exclusive(request->server->config)))
         return false;
     return limits == NULL ||

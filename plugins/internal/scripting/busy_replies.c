@@ -11,6 +11,7 @@
 #include "core/server/conn_unauth.h"
 #include "core/server/listen.h"
 #include "core/server/login.h"
+#include "plugins/internal/acl/renames.h"
 #include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/scripting/scripting.h"
 
@@ -69,6 +70,7 @@ static size_t answer_input(struct conn *conn, struct loom_slice input, struct re
 
     while (reply_waiting(reply) < OUTPUT_BYTES &&
            resp_parse(&batch, &pending, &limits, &rest, &command) == RESP_COMMAND) {
+        renames_translate(command.argc, command.argv, &batch.scratch);
         struct call call = {.command = command_resolve(command.argc, command.argv),
                             .executor = &conn->loop->executor,
                             .store = conn->loop->server->store,

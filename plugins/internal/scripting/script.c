@@ -9,6 +9,7 @@
 #include "core/base/pause_point.h"
 #include "core/command/script_host.h"
 #include "core/protocol/reply_reader.h"
+#include "plugins/internal/acl/renames.h"
 #include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/scripting/language.h"
 
@@ -130,7 +131,10 @@ static void script_forward_reply(struct loom_script *script, struct loom_slice *
 
 static bool script_has_command(struct loom_script *script, struct loom_slice command)
 {
-    return command_find_in(command, script_run_of(script)->api_call.call->executor->epochs) != NULL;
+    const struct command *def = renames_find(command);
+
+    return def != NULL &&
+           command_is_active(def, script_run_of(script)->api_call.call->executor->epochs);
 }
 
 /* is_new_line() returns false for a line that another attempt of the script logs. */
@@ -297,6 +301,7 @@ static void script_buffers_free(struct script_buffers *buffers)
         reply_free(&buffers->replies[i].result);
         reply_free(&buffers->replies[i].text);
     }
+    reply_free(&buffers->renamed_argv);
     mem_free(MEM_BUFFER, buffers);
 }
 

@@ -40,6 +40,7 @@ struct script_buffers {
     struct script_reply {
         struct reply result, text; /* The command's reply, and a contiguous copy of it. */
     } replies[2];
+    struct reply renamed_argv; /* The array of arguments of a command that was renamed. */
     uint64_t n_runs;
     struct script_locks *locks; /* NULL unless a script that holds only some locks is running. */
     struct script_history reported; /* See script_locks_history_of(). */

@@ -5,6 +5,7 @@
 #include "core/command/pending_reply.h"
 #include "core/command/stats.h"
 #include "core/store/pool.h"
+#include "plugins/internal/acl/renames.h"
 #include "plugins/internal/common/command_helpers.h"
 #include "plugins/internal/scripting/script.h"
 
@@ -57,13 +58,34 @@ static const char *nested_refusal(const struct script_run *run, const struct com
     return NULL;
 }
 
+/* nested_translate() gives the call the original name of its command. It returns false if the name
+ * selects none, or if it has stopped the script for lack of memory. */
+static __attribute__((cold)) bool nested_translate(struct script_run *run, struct call *call)
+{
+    const struct command *def = renames_find(call->argv[0]);
+    const size_t bytes = call->argc * sizeof *call->argv;
+
+    if (def == NULL || slice_is(call->argv[0], def->name)) return def != NULL;
+    reply_begin(&run->buffers->renamed_argv, 2, 0);
+    struct loom_slice *argv = (void *)reply_reserve(&run->buffers->renamed_argv, bytes);
+
+    if (argv == NULL) {
+        script_stop(run, UNIT_NOMEM);
+        return false;
+    }
+    call->argv = memcpy(argv, call->argv, bytes);
+    argv[0] = slice_of_text(def->name);
+    return true;
+}
+
 /* nested_find() sets call->command and checks the number of arguments. It returns an error message,
  * or NULL on success. */
-static const char *nested_find(struct call *call)
+static const char *nested_find(struct script_run *run, struct call *call)
 {
     if (call->argc == 0) return "Please specify at least one argument for this call";
     if (call->argc > LOOM_SCRIPT_ARGS) return "Too many arguments for a command from script";
-    call->command = command_find_in(call->argv[0], call->executor->epochs);
+    if (!renames_exist || nested_translate(run, call))
+        call->command = command_find_in(call->argv[0], call->executor->epochs);
     if (call->command == NULL) return "Unknown command called from script";
     if ((call->command->flags & COMMAND_SUBCOMMANDS) && call->argc > 1) {
         const struct command *child = command_child(call->command, call->argv[1]);
@@ -254,7 +276,7 @@ void script_count_error(struct script_run *run)
 }
 
 /* nested_count() updates the command statistics of the node that runs the script. result.data is
- * NULL if the command was refused. */
+ * NULL if the command was refused. The command's time is attributed to the script. */
 static void nested_count(struct script_run *run, const struct call *call, struct loom_slice result)
 {
     struct loom_slice error = {0};
@@ -265,9 +287,14 @@ static void nested_count(struct script_run *run, const struct call *call, struct
     else if (*result.data == '-') error = slice_of(result.data + 1, result.len - 1);
     bool is_oom = error.len > 4 && memcmp(error.data, "OOM ", 4) == 0;
 
-    if (call->command != NULL)
-        stats_count_nested(call->executor, call->command, result.data != NULL && !is_oom,
-                           error.data != NULL);
+    if (call->command != NULL) {
+        struct command_stats *stats = &call->executor->stats[command_stats_index(call->command)];
+        bool has_run = result.data != NULL && !is_oom;
+
+        if (has_run) METRIC_ADD(stats->calls, 1);
+        else METRIC_ADD(stats->rejected, 1);
+        if (has_run && error.data != NULL) METRIC_ADD(stats->failed, 1);
+    }
     script_count_error(run);
     if (error.data != NULL)
         snprintf(run->last_error, sizeof run->last_error, "%.*s",
@@ -279,7 +306,7 @@ int script_may_call(struct loom_script *script, uint32_t argc, const struct loom
     struct script_run *run = script_run_of(script);
     struct call call = nested_make(run, argc, argv);
     /* A script may never call LOOM.ONCE. */
-    bool may = nested_find(&call) == NULL && call.command->shape != SHAPE_WRAPPER &&
+    bool may = nested_find(run, &call) == NULL && call.command->shape != SHAPE_WRAPPER &&
                nested_is_allowed(run, &call, &(struct refusal){0});
 
     return run->has_ended ? LOOM_E_CANCELLED : may;
@@ -294,8 +321,8 @@ int script_call(struct loom_script *script, uint32_t argc, const struct loom_sli
     run->session.proto = resp3 ? 3 : 2;
     if (run->has_ended) return LOOM_E_CANCELLED;
     struct call call = nested_make(run, argc, argv);
-    const char *error =
-        run->options.only_compiles ? "No command runs while code is compiled" : nested_find(&call);
+    const char *error = run->options.only_compiles ? "No command runs while code is compiled"
+                                                   : nested_find(run, &call);
 
     bool is_denied = false;
 

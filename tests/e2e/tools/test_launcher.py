@@ -54,6 +54,7 @@ def test_options(scene):
             ("--maxmemory 3m --timeout 5", {"storage.max_memory": "3000000B", "server.idle_timeout": "5s"}),
             ("--requirepass --port", {"server.requirepass": f"sha256:{sha256('--port')}"}),
             ("--tcp-backlog 65536 --timeout 99999999", {"server.backlog": "65535", "server.idle_timeout": "2592000s"}),
+            ("--maxmemory-policy volatile-lrm", {"eviction.policy": "volatile-lru"}),
             ("--maxmemory 1gb --maxmemory ''", {"storage.max_memory": "0"}),
             (". --port 1 --supervised upstart --locale-collate C.UTF-8", {"server.port": "1"}),
             ("--protected-mode no --bind 'localhost -192.0.2.1'", {"server.bind": "127.0.0.1"}),
@@ -114,10 +115,11 @@ def test_errors_name_the_line_and_no_password(scene):
             ('user a ">hunter2" "~a +@all"', "user: rule 2 has a space"), ("user a=b", "user: expected a name"),
             ('logfile "a\\n[server]"', "logfile: unsupported value"), ("bind 192.0.2.1", "bind: protected mode"),
             ("port 65536", "port: [server] port = 65536"), ("user a >hunter2 +nosuch", "user: [users] a"),
+            ("databases 0", "databases: expected at least 1"),
             ("notify-keyspace-events Q", "notify-keyspace-events: [server] keyspace_events"),
             *((line, f"{line.split()[0]}: not supported") for line in (
-                "replicaof a 1", 'rename-command FLUSHALL ""', "loadmodule a.so", "cluster-enabled yes", "sentinel",
-                "databases 17", "min-replicas-to-write 1", "tls-ca-cert-dir /a", "unixsocketgroup a"))]:
+                "replicaof a 1", "loadmodule a.so", "loadmodule /rejson.so/a.so", "cluster-enabled yes", "sentinel",
+                "preload-file a", "min-replicas-to-write 1", "tls-ca-cert-dir /a", "unixsocketgroup a"))]:
         done = launcher.run(scene, scene.file("redis.conf", f"# Line 1\n{line}\n").name)
         assert done.returncode == 1 and f"redis-server: redis.conf:2: {message}" in done.stderr, (line, done.stderr)
         assert "hunter2" not in done.stderr + done.stdout
@@ -174,6 +176,21 @@ def test_a_node_behaves_like_redis(scene):
         assert wire.ask("DEBUG", "SLEEP", 0) == "OK"
         wire.send(b"SHUTDOWN\r\n")
         assert node.ended() == 0
+
+
+def test_a_chart_with_modules_and_more_databases(scene):
+    conf = scene.file("redis.conf", "databases 64\nloadmodule /opt/modules/rejson.so\nloadmodule redisearch.so A 1\n")
+    node = launcher.start(scene, conf)
+    assert "redis.conf:1: databases: LoomCache has only the databases 0 to 15" in node.log()
+    assert "redis.conf:3: loadmodule: redisearch.so is not loaded" in node.log()
+    with node.wire() as wire:
+        assert wire.ask("SELECT", 15) == wire.ask("JSON.SET", "a", "$", 1) == "OK"
+        for words in ("SELECT", 16), ("MOVE", "a", 63), ("COPY", "a", "b", "DB", 16), ("SWAPDB", 0, 16):
+            assert wire.ask(*words).startswith("ERR DB index is out of range: LoomCache has only the databases 0 to 15")
+        assert config_get(wire, "databases") == ["16"]
+    node.stop()
+    with launcher.start(scene, conf, "--databases", 16).wire() as wire:
+        assert wire.ask("SELECT", 16) == "ERR DB index is out of range"
 
 
 def test_the_configuration_defines_the_users_at_every_start(scene):

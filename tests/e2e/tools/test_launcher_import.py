@@ -146,6 +146,21 @@ def test_a_dump_of_a_server_with_unused_modules(scene):
     assert ask_and_stop(launcher.start(scene), ("GET", "a")) == [b"1"]
 
 
+def test_a_newer_dump_loads_only_if_nothing_is_lost(scene):
+    records = rdb(a="1")[9:]
+    for content, message in [(b"REDIS0015\0\1b\1b\x1e\1h" + records, "type 30 in version 15 (Redis)"),
+                             (b"VALKEY081\xf2" + records, "opcode 242 in version 81 (Valkey)"),
+                             (b"REDIS0015\xfe\x10\0\1b\1b" + records, "a database above 15")]:
+        dump = scene.file("dump.rdb", content)
+        assert message in launcher.refusal(scene, "--databases", 64)
+        assert dump.read_bytes() == content and not (scene.directory / "loomcache-data").exists()
+    write_aof(scene, ("SET", "a", 1), ("SELECT", 16), ("SET", "b", 1))
+    assert "a database above 15" in launcher.refusal(scene, *AOF, "--databases", 64)
+    shutil.rmtree(scene.directory / "appendonlydir")
+    scene.file("appendonly.aof", b"REDIS0017" + records + command("INCR", "a"))
+    assert ask_and_stop(launcher.start(scene, *AOF), ("GET", "a")) == [b"2"]
+
+
 def test_data_above_maxmemory(scene):
     scene.file("dump.rdb", rdb(**{f"k{i}": "x" * 10_000 for i in range(400)}))
     assert ask_and_stop(launcher.start(scene, "--maxmemory", "2mb"), ("DBSIZE",)) == [400]

@@ -259,7 +259,7 @@ static int load_all(struct follow *f)
 
 static int follow_command(struct follow *f)
 {
-    const struct input_command *command = &f->command;
+    struct input_command *command = &f->command;
     int rc = input_command(&f->input, &f->command, f->error);
 
     if (rc == 0) rc = replay_command(&f->replay, command, f->taken);

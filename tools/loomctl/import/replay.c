@@ -216,8 +216,27 @@ static int take_data_command(struct replay *r, const struct input_command *comma
     return rc;
 }
 
-int replay_command(struct replay *r, const struct input_command *command, uint64_t offset)
+/* undo_renames() returns the name that a command had before the directives rename-command in the
+ * list, whose words have the form "name=new-name". A later directive may rename a new name. */
+static struct loom_slice undo_renames(struct loom_slice list, struct loom_slice name)
 {
+    while (list.len > 0) {
+        const char *space = memrchr(list.data, ' ', list.len);
+        const size_t start = space != NULL ? (size_t)(space + 1 - list.data) : 0;
+        struct loom_slice to = slice_of(list.data + start, list.len - start);
+        const struct loom_slice from = slice_cut(&to, '=');
+
+        if (to.len > 0 && slice_compare_nocase(to, name) == 0) name = from;
+        list.len = start - (start > 0);
+    }
+    return name;
+}
+
+int replay_command(struct replay *r, struct input_command *command, uint64_t offset)
+{
+    if (r->renames == NULL && (r->renames = getenv("LOOMCTL_SOURCE_RENAMES")) == NULL)
+        r->renames = "";
+    command->words[0] = undo_renames(slice_of_text(r->renames), command->words[0]);
     const struct loom_slice name = command->words[0];
     const struct loom_slice first = command->n_words > 1 ? command->words[1] : WORD("");
     struct error *error = r->feed->error;

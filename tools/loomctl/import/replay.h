@@ -22,6 +22,7 @@ struct replay {
     int rc; /* The first failure. */
     /* The remaining members are private, and must be zero initially. */
     bool has_begun;
+    const char *renames; /* LOOMCTL_SOURCE_RENAMES, once it has been read. */
     struct target target;
     struct translation translation;
     struct text wire, writes;
@@ -35,8 +36,9 @@ int replay_begin(struct replay *replay, const struct ctl_args *args);
  * between the keys and the commands. */
 int replay_check(struct replay *replay);
 /* replay_command() adds a command to the batch, and sends the batch when it is full. The offset is
- * for messages. With feed->partial, an unsupported command is reported and skipped. */
-int replay_command(struct replay *replay, const struct input_command *command, uint64_t offset);
+ * for messages. With feed->partial, an unsupported command is reported and skipped. A renamed
+ * command receives its original name. */
+int replay_command(struct replay *replay, struct input_command *command, uint64_t offset);
 /* replay_send() returns 0 once the target has executed all commands. */
 int replay_send(struct replay *replay);
 /* replay_end() frees the replay, and returns rc or a new failure. It sets the real expiry times

@@ -29,7 +29,7 @@ int input_peek(struct input *input, struct error *error);
 
 /* A command in RESP. It is valid until the next read. A zeroed struct is ready for use. */
 struct input_command {
-    const struct loom_slice *words;
+    struct loom_slice *words;
     size_t n_words; /* This is at least 1. */
     /* The bytes that were read, also after a failure. */
     struct text bytes;
