@@ -167,6 +167,7 @@ static void poll_shutdown(uv_timer_t *timer)
         int fd = fcntl(conn->fd, F_DUPFD_CLOEXEC, 0);
 
         if (conn->filter == NULL) STORE_RELAXED(w->rdb->stopper_fd, fd);
+        requests_drop(conn);
         conn_close(conn, "waiting for the shutdown");
     }
     STORE_RELAXED(server->stop_save, 1);
