@@ -78,7 +78,7 @@ groups:
         annotations:
           summary: "The last snapshot of {{ $labels.instance }} is {{ $value | humanizeDuration }} old"
           description: >-
-            Recovery must replay all writes since that snapshot. Run BGSAVE to take a snapshot, and check
+            Recovery must replay all writes since that snapshot. Run BGREWRITEAOF to take a snapshot, and check
             snapshot.entries.
 
       # A node forgets the time at a restart, so the rule looks back. It is silent if no backup was ever made.

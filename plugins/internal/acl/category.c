@@ -131,7 +131,7 @@ uint64_t category_bits(const struct command *def)
 /* Redis has these commands or some of their subcommands for operators, and LoomCache lacks them. */
 static uint64_t bits_of_absent_command(struct loom_slice name)
 {
-    static const char *const absent[] = {"failover", "module", "psync", "replconf", "sync"};
+    static const char *const absent[] = {"failover", "module", "psync"};
 
     for (size_t i = 0; i < sizeof absent / sizeof *absent; i++)
         if (slice_is(name, absent[i])) return BIT(ADMIN) | BIT(DANGEROUS);

@@ -155,7 +155,7 @@ static const struct {
     {"SCRIPT DEBUG",
      "There is no script debugger, because a paused script would block its whole Raft group."},
     {"RESTORE-ASKING", "Slots never move key by key. MIGRATE sends RESTORE."},
-    {"SYNC, PSYNC, REPLCONF, FAILOVER, CLIENT IMPORT-SOURCE",
+    {"PSYNC, FAILOVER, CLIENT IMPORT-SOURCE",
      "Nodes replicate with Raft instead of Valkey's protocol. LOOM.CLUSTER TRANSFER moves the "
      "leadership."},
     {"CLUSTER MIGRATESLOTS, CLUSTER CANCELSLOTMIGRATIONS, CLUSTER GETSLOTMIGRATIONS, "

@@ -42,8 +42,9 @@ static struct conn *conn_if_open(const struct waiter *w)
 
 static void free_waiter(uv_handle_t *timer) { mem_free(MEM_CONN, timer); }
 
-/* wait_for_dump() requests a dump, unless purposes is 0. Later commands of the client must not get into
- * the dump, so they wait too, except after SYNC. It returns false after an error reply. */
+/* wait_for_dump() requests a dump, unless purposes is 0. The client's later commands must not get
+ * into the dump, so they wait too. A disk fault ends the wait, except in a download, which has no
+ * place for an error. It returns false after an error reply. */
 static bool wait_for_dump(struct call *call, uint32_t purposes, uv_timer_cb poll)
 {
     struct waiter *w = mem_zalloc(MEM_CONN, sizeof *w);
@@ -57,6 +58,7 @@ static bool wait_for_dump(struct call *call, uint32_t purposes, uv_timer_cb poll
         call_failed(call, LOOM_E_NOMEM);
         return false;
     }
+    call->session->waiting = SESSION_HELD;
     w->rdb = rdb;
     w->conn = conn_of(call->session);
     w->loop = w->conn->loop;

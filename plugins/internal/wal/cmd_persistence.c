@@ -156,12 +156,12 @@ static void run_save(struct call *call)
 
 const struct command command_defs_persistence[] = {
     DEF("lastsave", run_lastsave, 1, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "",
-        "Returns the Unix time of the last snapshot, or of the node's start if none was taken.",
+        "Returns the Unix time of the last save, or of the node's start if there was none.",
         .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
     DEF("save", run_save, 1, COMMAND_ADMIN | COMMAND_NO_MULTI, "1.0.0", "",
-        "Takes a snapshot and replies when it is complete. Other clients are not blocked."),
+        "Takes a snapshot, or writes the launcher's dump.rdb. Other clients are not blocked."),
     DEF("bgsave", run_bgsave, -1, COMMAND_ADMIN, "1.0.0", "[SCHEDULE]",
-        "Starts a snapshot in the background. Fails if one is in progress or persistence is off."),
+        "Starts SAVE in the background. Fails if one is in progress."),
     DEF("bgrewriteaof", run_bgrewriteaof, 1, COMMAND_ADMIN, "1.0.0", "",
         "Starts a snapshot, which allows the older WAL segments to be deleted."),
     CMD_CONTAINER("loom.backup", cmd_defs_backup, "server", "1.0.0",

@@ -38,7 +38,7 @@ static void check_snapshots(struct diagnosis *d)
     if (s.snapshot_failures > 0 && !s.snapshot_last_ok)
         d->report(d, FINDING_BAD, NULL,
                   "snapshot failed: the WAL grows until a snapshot succeeds. See the log for the "
-                  "cause, and then run BGSAVE");
+                  "cause, and then run BGREWRITEAOF");
     if (!s.snapshot_running || s.snapshot_awaits_dump) return;
     uint64_t progress = (s.snapshots + s.snapshot_failures) * 100 + s.snapshot_percent;
     uint64_t bytes = store_used_bytes(d->server->store);

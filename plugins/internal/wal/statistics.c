@@ -73,7 +73,7 @@ static void redis_stats(struct statistics_reader *f, const struct wal_node_statu
     STATISTIC(f, "rdb_last_cow_size", s->snapshot_memory_max_bytes);
     statistics_zeros(f, "rdb_last_load_keys_expired");
     STATISTIC(f, "aof_enabled", persistent);
-    STATISTIC(f, "aof_rewrite_in_progress", saves.is_running);
+    STATISTIC(f, "aof_rewrite_in_progress", saves.is_running || s->snapshot_running);
     statistics_zeros(f, "aof_rewrite_scheduled");
     STATISTIC(f, "aof_last_rewrite_time_sec", saves.took_s);
     STATISTIC(f, "aof_current_rewrite_time_sec", saves.running_s);

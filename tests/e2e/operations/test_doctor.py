@@ -336,7 +336,7 @@ def test_a_snapshot_that_hangs_or_fails(scene):
         finding(node, "snapshot_failing", "snapshot stalled: it has stood at 0 %", "Check the disk")
         fails.touch()
         hangs.unlink()
-        finding(node, "snapshot_failing", "snapshot failed", "run BGSAVE")
+        finding(node, "snapshot_failing", "snapshot failed", "run BGREWRITEAOF")
         fails.unlink()
         assert save(wire) == "OK"
     healthy(node)

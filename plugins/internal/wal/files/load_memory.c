@@ -34,6 +34,6 @@ int load_memory_error(uint64_t start_bytes, uint64_t done_bytes, uint64_t all_by
                      "not enough memory to load the data: the process needs about %.0f MiB. "
                      "Raise the memory of its container, or "
                      "server.process_memory_max. Once it runs, you can delete or evict keys, and "
-                     "run SAVE on every node",
+                     "run SAVE on every node (BGREWRITEAOF under the launcher)",
                      1.25 * ((double)limit + rest) / (1 << 20));
 }

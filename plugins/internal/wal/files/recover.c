@@ -36,7 +36,7 @@ int recover_covered(const char *dir, uint64_t number, uint64_t offset, const cha
         error, LOOM_E_CORRUPT,
         "corrupt WAL segment %.150s/%016" PRIx64 ".dat: offset %" PRIu64
         ": %s. The newest valid snapshot covers this range, so the node can start and no data is "
-        "lost. Run BGSAVE after the start, because an older snapshot would need this range",
+        "lost. Run BGREWRITEAOF after the start, because an older snapshot would need this range",
         dir, number, offset, fault);
 }
 

@@ -9,7 +9,7 @@
 
 #define HOW_TO_REMOVE                                                                              \
     "To do without the type, start with its plugin, delete its keys, wait until expired keys "     \
-    "have been removed, and run SAVE on every node"
+    "have been removed, and run SAVE on every node (BGREWRITEAOF under the launcher)"
 
 static int missing_bundled_error(const struct bundled_entry *entry, struct error *error)
 {

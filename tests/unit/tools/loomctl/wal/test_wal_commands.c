@@ -242,7 +242,7 @@ Test(files, damage_that_a_snapshot_covers, .init = cr_redirect_stdout)
         uint64_t from = i == 0 ? 151 : 299;
         make_snapshot(dir, 8 + i, positions[from]);
         cr_assert_eq(verify(dir, &error), LOOM_E_CORRUPT);
-        cr_assert(strstr(error.text, "no data is lost. Run BGSAVE") != NULL, "%s", error.text);
+        cr_assert(strstr(error.text, "no data is lost. Run BGREWRITEAOF") != NULL, "%s", error.text);
         cr_assert(strstr(error.text, "repair") == NULL, "%s", error.text);
         cr_assert(strstr(output(), line) != NULL, "no %s", line);
         cr_assert_eq(start(dir, positions[from]), N_FRAMES - from);
