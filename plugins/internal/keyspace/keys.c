@@ -6,8 +6,6 @@
 #include "core/base/mem_limit.h"
 #include "core/command/call.h"
 #include "core/command/session.h"
-#include "core/config/config_table.h"
-#include "core/server/server.h"
 #include "core/store/effects.h"
 #include "core/store/pool.h"
 #include "core/store/types.h"
@@ -168,15 +166,7 @@ static void rename_key(struct call *call, bool only_new)
 static void run_rename(struct call *call) { rename_key(call, false); }
 static void run_renamenx(struct call *call) { rename_key(call, true); }
 
-/* lacks_databases() returns true if the launcher was asked for more databases than there are. Redis
- * would then have had no error, so its exact text need not be kept. */
-static bool lacks_databases(const struct call *call)
-{
-    const struct server *server = call->executor != NULL ? server_of(call) : NULL;
-
-    return server != NULL &&
-           ini_find(config_sources(server->config), "launcher", "lacks_databases") != NULL;
-}
+bool keyspace_lacks_databases;
 
 /* parse_db() parses a database number. not_a_number is the error message for invalid text, or NULL
  * for the default messages. */
@@ -191,7 +181,7 @@ static bool parse_db(struct call *call, uint32_t arg, const char *not_a_number, 
     if (n < INT32_MIN || n > INT32_MAX)
         return call_error(call, "value is out of range, value must between %d and %d", INT32_MIN,
                           INT32_MAX);
-    if (n >= (int64_t)STORE_DBS && lacks_databases(call))
+    if (n >= (int64_t)STORE_DBS && keyspace_lacks_databases)
         return call_error(call, "DB index is out of range: LoomCache has only the databases 0 to "
                                 "15, whatever the directive databases says");
     if (n < 0 || n >= (int64_t)STORE_DBS) return call_error(call, "DB index is out of range");

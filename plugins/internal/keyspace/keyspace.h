@@ -18,6 +18,10 @@ extern const struct command keyspace_dump_commands[];
 extern const struct command keyspace_object_commands[];
 extern const struct command keyspace_restoring_commands[];
 
+/* This is true if the launcher was asked for more databases than there are. Redis would then have
+ * had no error, so its exact text need not be kept. It is set during startup. */
+extern bool keyspace_lacks_databases;
+
 /* restoring_tick() ends the phases of a restore. One thread calls it periodically, without locks
  * and with a struct that is initially zero. */
 struct restoring {

@@ -7,6 +7,15 @@
 
 extern const struct module keyspace_module;
 
+static int keyspace_module_prepare(struct server *server, struct error *error)
+{
+    const struct config_key *key = config_find(server->config, "launcher.lacks_databases");
+
+    (void)error;
+    keyspace_lacks_databases = key != NULL && key->value.as.boolean;
+    return 0;
+}
+
 static void keyspace_module_tick(struct server *server, uint64_t every_ms)
 {
     restoring_tick(module_state(server, &keyspace_module), server->store, every_ms);
@@ -19,5 +28,6 @@ const struct module keyspace_module = {
                                                 keyspace_object_commands,
                                                 keyspace_restoring_commands, NULL},
     .state_bytes = sizeof(struct restoring),
+    .start = {[MODULE_PREPARE] = keyspace_module_prepare},
     .tick = keyspace_module_tick,
 };
