@@ -223,7 +223,7 @@ static int keep_singles(struct publication *p)
         const struct path to = path_of("%s/%s", p->aside, name);
 
         if (strchr(name, '/') == NULL && link(name, to.text) != 0 && rename(name, to.text) != 0)
-            return fail_step(p->error, "move", name);
+            return fail_step(p->error, "keep the original", name);
     }
     return sync_directory(p->aside, p->error);
 }
@@ -241,7 +241,7 @@ static int move_parts(struct publication *p)
                 continue;
             mkdir(to.text, 0777);
             if (rename(name, path_of("%s/%s", p->aside, name).text) != 0)
-                return fail_step(p->error, "move", name);
+                return fail_step(p->error, "keep the original", name);
             has_moved = true;
             PAUSE_POINT("pause-dump-moving-parts");
         }

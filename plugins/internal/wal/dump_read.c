@@ -255,7 +255,8 @@ static int dump_read(struct server *server, struct dump_reader *reader, struct e
 /* Without a WAL, nothing else makes writes wait while the pre-images exceed their bound. */
 static bool dump_admits(struct call *call, bool again)
 {
-    return again || !((call->command->flags | transaction_flags(call->session)) & COMMAND_WRITE) ||
+    if (again || !filter_is_enabled(call, &dump_filter)) return true;
+    return !((call->command->flags | transaction_flags(call->session)) & COMMAND_WRITE) ||
            !checkpoint_full(call->store);
 }
 

@@ -167,7 +167,7 @@ def test_damage_before_the_snapshot(scene):
     for _ in range(3):
         found = tool("wal", "verify", durable.directory)
         assert found.returncode == 1 and f"{path.name}: offset " in found.stdout, found
-        assert "no data is lost" in found.stderr and "BGSAVE" in found.stderr, found
+        assert "no data is lost" in found.stderr and "BGREWRITEAOF" in found.stderr, found
         assert "repair" not in found.stdout + found.stderr, found
         with durable.start().wire() as wire:
             holds(wire, expected)

@@ -46,7 +46,7 @@ def test_only_a_build_with_tests_has_pause_points():
     # The tools have no pause points of their own, but a unity build links those of the core into them.
     tools = [] if where.has_pause_points() else [where.build() / "loomctl", where.build() / "loomcache-launcher"]
     for path in where.program(), *tools, *where.build().glob("plugins/**/*.so"):
-        is_expected = where.has_pause_points() and path.stem in ("loomcache", "scripting", "cluster", "wal")
+        is_expected = where.has_pause_points() and path.stem in ("loomcache", "scripting", "cluster", "wal", "rdb")
         found = re.search(rb"LOOM_PAUSE_DIR|LOOM_NEXT_PROTOCOL|pause-[a-z]+-", path.read_bytes())
         assert bool(found) == is_expected, path
 
