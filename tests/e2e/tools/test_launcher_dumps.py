@@ -11,7 +11,6 @@ import pytest
 from kit import doctor, launcher, programs, redis_cli, round_trip, valkey, where
 from kit.durable import ask_all
 from kit.launcher import rdb
-from kit.pauses import Pauses
 from kit.preload import Clock
 from kit.small_disk import MIB, SmallDisk
 from kit.transfer import FAR_MS, do
@@ -151,8 +150,8 @@ def test_a_dump_during_transfers_keeps_their_sum(scene, args):
 
 
 @MODES
-def test_writes_during_a_dump_are_not_in_it(scene, args):
-    pauses = Pauses(scene.directory)
+@pytest.mark.pause_points
+def test_writes_during_a_dump_are_not_in_it(scene, pauses, args):
     wire = launcher.start(scene, *args, env=pauses.env).wire()
     round_trip.write_stage(wire, 1)
     do(wire, *(("RPUSH", "huge", *[random.Random(i).randbytes(60_000)] * 20) for i in range(15)))
@@ -200,8 +199,8 @@ def test_the_rules_and_a_stop_write_a_dump(scene):
         assert node.ended() == 0
 
 
-def test_shutdown_keeps_the_connection_until_the_dump_is_done(scene):
-    pauses = Pauses(scene.directory)
+@pytest.mark.pause_points
+def test_shutdown_keeps_the_connection_until_the_dump_is_done(scene, pauses):
     node = launcher.start(scene, env=pauses.env)
     wire = node.wire()
     with pauses.at("pause-dump-before-names"):
@@ -250,8 +249,8 @@ def test_sync_sends_a_finished_file(scene, args):
 
 
 @MODES
-def test_a_stalled_dump_fails_instead_of_stopping_writes(scene, args):
-    pauses = Pauses(scene.directory)
+@pytest.mark.pause_points
+def test_a_stalled_dump_fails_instead_of_stopping_writes(scene, pauses, args):
     node = launcher.start(scene, *args, env={**pauses.env, "LOOMCACHE_SNAPSHOT_MEMORY": "1MiB"})
     wire = node.wire()
     writes = [("SET", f"k{i}", "x" * 10_000) for i in range(800)]
@@ -267,8 +266,8 @@ def test_a_stalled_dump_fails_instead_of_stopping_writes(scene, args):
     assert field(wire, "rdb_last_bgsave_status") == "ok" and "dump" not in doctor.report(node)
 
 
-def test_a_scheduled_dump_gives_way_to_an_urgent_snapshot(scene):
-    pauses = Pauses(scene.directory)
+@pytest.mark.pause_points
+def test_a_scheduled_dump_gives_way_to_an_urgent_snapshot(scene, pauses):
     node = launcher.start(scene, *IN_MEMORY, *AOF, env={**pauses.env, "LOOMCACHE_SNAPSHOT_WAL_SIZE": "1MiB"})
     wire = node.wire()
     do(wire, *(("SET", f"k{i}", "x" * 10_000) for i in range(800)))
@@ -321,8 +320,9 @@ def kept_originals(scene):
 
 @pytest.mark.parametrize("point", ["write", "before-record", "before-names", "between-names", "moving-parts",
                                    "after-names"])
-def test_a_kill_during_a_save_loses_nothing(scene, point):
-    pauses, originals = Pauses(scene.directory), write_originals(scene)
+@pytest.mark.pause_points
+def test_a_kill_during_a_save_loses_nothing(scene, pauses, point):
+    originals = write_originals(scene)
     for value in "first", "second":
         node = launcher.start(scene, *AOF, env=pauses.env)
         if value == "second" and point == "moving-parts":
