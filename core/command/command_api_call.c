@@ -11,6 +11,7 @@
 #include "core/command/command_api.h"
 #include "core/command/execute.h"
 #include "core/command/script_host.h"
+#include "core/store/access.h"
 #include "core/store/dry_run.h"
 #include "core/store/effects.h"
 #include "core/store/extension.h"
@@ -269,7 +270,8 @@ static int host_value_get(struct loom_call *c, uint32_t key, const struct loom_t
     struct command_api_call *api = command_api_of(c);
     enum store_lookup_mode look =
         api->call->command->flags & COMMAND_WRITE ? STORE_WRITE : STORE_READ;
-    loom_entry *e = command_api_find(api, key, api->only_peeks ? STORE_PEEK : look);
+    bool peeks = api->only_peeks || (api->call->command->properties & LOOM_CMD_COUNTS_LOOKUPS);
+    loom_entry *e = command_api_find(api, key, peeks ? STORE_PEEK : look);
     struct value_view view;
     int rc;
 
@@ -549,11 +551,16 @@ static enum loom_keytype command_api_key_stat(struct loom_call *c, uint32_t key,
 {
     loom_entry *e = command_api_find(command_api_of(c), key, (enum store_lookup_mode)as);
 
-    if (ret != NULL) {
-        ret->len = e != NULL && call_is_string(e) ? value_bytes(e) : 0;
-        ret->expires_ms = e != NULL ? loom_entry_expires_ms(e) : 0;
-    }
+    if (ret != NULL) *ret = (struct loom_key_info){0};
     if (e == NULL) return LOOM_KEYTYPE_NONE;
+    if (ret != NULL) {
+        struct partition *p = command_api_key(command_api_of(c), key)->partition;
+
+        ret->len = call_is_string(e) ? value_bytes(e) : 0;
+        ret->expires_ms = loom_entry_expires_ms(e);
+        ret->n_hits = e->touch & LOOM_TOUCH_COUNT_MASK;
+        ret->idle_s = p->tracks_access ? (uint32_t)access_get(p, e).idle_s : UINT32_MAX;
+    }
     return call_is_string(e) ? LOOM_KEYTYPE_STRING : LOOM_KEYTYPE_OTHER;
 }
 

@@ -166,13 +166,11 @@ struct conn *conn_lock(struct server *server, uint64_t id);
  * omits killed connections. */
 void conn_each(struct server *server, void (*each)(void *arg, struct conn *conn), void *arg);
 /* conn_peer() writes the remote address and conn_local() writes the local address, in the form
- * "127.0.0.1:4711" or "[::1]:4711". They also work after the peer has reset the connection. */
+ * "127.0.0.1:4711" or "[::1]:4711". They also work after the peer has reset the connection. The
+ * peer of a Unix socket has the form "unix/uid=0/pid=4711:0". */
 void conn_peer(struct conn *conn, char *at, size_t capacity);
 void conn_local(struct conn *conn, char *at, size_t capacity);
 /* conn_peer_address() stores the remote address in *ret. It leaves *ret unchanged on failure. */
 void conn_peer_address(const struct conn *conn, struct sockaddr_storage *ret);
-/* conn_is_local() returns true for a connection through a Unix socket that is not relayed. The peer
- * address of such a connection has the form "unix/uid=0/pid=4711:0". */
-bool conn_is_local(const struct conn *conn);
 
 #endif

@@ -48,15 +48,6 @@ void conn_local(struct conn *conn, char *at, size_t capacity)
     if (!address(conn, false, at, capacity)) snprintf(at, capacity, "unix:0");
 }
 
-bool conn_is_local(const struct conn *conn)
-{
-    int family = 0;
-    socklen_t bytes = sizeof family;
-
-    if (conn->relayed_peer != NULL) return false;
-    return getsockopt(conn->fd, SOL_SOCKET, SO_DOMAIN, &family, &bytes) == 0 && family == AF_UNIX;
-}
-
 void conn_each(struct server *server, void (*each)(void *arg, struct conn *conn), void *arg)
 {
     struct conn *conn;

@@ -151,7 +151,11 @@ enum loom_command_flag {
     LOOM_CMD_SETS_EXPIRY = 4096,
     /* The read replies with nothing but the string of its only key, or null, like GET. The host may
      * then reply with a row that it has loaded but not cached, without calling run(). */
-    LOOM_CMD_LIKE_GET = 8192
+    LOOM_CMD_LIKE_GET = 8192,
+
+    /* loom_value_get() counts no lookup for this command, which chooses with loom_key_stat() how
+     * each call is counted. This flag does not concern sources. */
+    LOOM_CMD_COUNTS_LOOKUPS = 16384
 };
 
 /* These flags describe how an option changes a call. */
@@ -455,11 +459,14 @@ enum loom_lookup {
  * type. */
 enum loom_keytype { LOOM_KEYTYPE_NONE, LOOM_KEYTYPE_STRING, LOOM_KEYTYPE_OTHER };
 
-/* This struct receives the metadata that loom_key_stat() returns without reading the value. Both
+/* This struct receives the metadata that loom_key_stat() returns without reading the value. All
  * fields are 0 if the key does not exist. */
 struct loom_key_info {
     uint64_t len;        /* The length of a string in bytes; 0 for other types. */
     uint64_t expires_ms; /* The expiry as a Unix time in milliseconds; 0 if there is none. */
+    /* The last two fields are local to this node, and include the access of this lookup. */
+    uint32_t n_hits; /* The number of accesses, up to 15. The eviction policy may lower it. */
+    uint32_t idle_s; /* The time since the last access, or UINT32_MAX if that is not tracked. */
 };
 
 /* LOOM_STRING_MAX_BYTES is the maximum length of a string or of a packed value. */
@@ -794,7 +801,8 @@ static inline int loom_key_reserve(struct loom_call *call, uint32_t key, uint64_
 
 /* loom_value_get() finds the value of a key that should have the given type, and stores it in *ret.
  * A string is returned as packed bytes. A missing key is not an error. The lookup counts as
- * LOOM_LOOKUP_READ in a read-only command, and as LOOM_LOOKUP_WRITE in a write command.
+ * LOOM_LOOKUP_READ in a read-only command, and as LOOM_LOOKUP_WRITE in a write command, unless the
+ * command has LOOM_CMD_COUNTS_LOOKUPS.
  * Ownership: the value is borrowed and read-only. See struct loom_value for its lifetime.
  * Errors: LOOM_E_INVALID (-WRONGTYPE) if the key holds another type; LOOM_E_NOMEM; LOOM_E_IO if the
  * storage backend cannot return the value.

@@ -12,6 +12,11 @@
  * The host calls render() once for each submit(), in the same order. parse() may run far ahead of
  * render(), so pass everything that a response depends on in the note.
  *
+ * If a reply shows that a request needs more commands, render() submits them as follow-ups. They
+ * are rendered in their order, and before any later request. They run only after the commands that
+ * parse() has already submitted, so parse() must wait with a request that may not overtake them.
+ * The host does not call parse() from the first follow-up until every note has been rendered.
+ *
  * Thread: parse() and render() run on the I/O thread of the connection, and must not block. Many
  * threads share the instance, so they must treat it as read-only. */
 #ifndef LOOMCACHE_PROTOCOL_H
@@ -23,14 +28,16 @@
 #define LOOM_KIND_PROTOCOL "loom.protocol/1"
 
 /* LOOM_PROTOCOL_SUBMITS_MAX is the maximum number of submit() calls in one call of parse(). Consume
- * a longer request in parts, and remember the position in the state of the connection. */
+ * a longer request in parts, and remember the position in the state of the connection. One call of
+ * render() may submit this many follow-ups, and one more for each value of its reply. */
 #define LOOM_PROTOCOL_SUBMITS_MAX 64u
 /* LOOM_PROTOCOL_NOTE_MAX_BYTES is the maximum size of a note, and LOOM_PROTOCOL_STATE_MAX_BYTES
  * that of the state of a connection. */
 #define LOOM_PROTOCOL_NOTE_MAX_BYTES 65536u
 #define LOOM_PROTOCOL_STATE_MAX_BYTES 65536u
 
-/* This struct is the host's interface for parse(). It is valid until parse() returns. */
+/* This struct is the host's interface for parse(), and for the follow-ups of render(). It is valid
+ * until that function returns. */
 struct loom_requests {
     uint32_t struct_size;
 
@@ -54,6 +61,13 @@ struct loom_requests {
      * request into a buffer that can become the stored value. A number that is too high makes the
      * host wait for bytes that never arrive. */
     uint64_t missing_bytes;
+
+    /* True if an earlier call of parse() has submitted a note that has not been rendered. */
+    bool has_unrendered;
+    /* This is false when parse() is called. If has_unrendered is true, parse() may set it and
+     * return 0. The host then calls parse() with the same input once it has rendered all notes.
+     * Cost: the pipeline of the connection runs empty. */
+    bool waits;
     /* --- 1.0 --- */
 };
 
@@ -72,6 +86,16 @@ struct loom_response {
 
     /* The output for the client, which may stay empty. A large text of an item is not copied. */
     struct loom_writer *out;
+
+    /* The interface for follow-ups, of which only submit() may be used. All arguments are copied.
+     * The host runs them when the client has read its earlier output, and serves other clients in
+     * between, so a chain of follow-ups can produce a response of any length. */
+    struct loom_requests *follow_ups;
+
+    /* disconnect() closes the connection after the output so far, and logs `reason`. Use it for an
+     * error that the protocol cannot report. No further note is rendered, and later commands may or
+     * may not run. */
+    void (*disconnect)(const struct loom_response *, struct loom_slice reason);
     /* --- 1.0 --- */
 };
 

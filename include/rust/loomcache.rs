@@ -405,6 +405,7 @@ pub const LOOM_CMD_DELETES: loom_command_flag = 1024;
 pub const LOOM_CMD_EXPIRY_ONLY: loom_command_flag = 2048;
 pub const LOOM_CMD_SETS_EXPIRY: loom_command_flag = 4096;
 pub const LOOM_CMD_LIKE_GET: loom_command_flag = 8192;
+pub const LOOM_CMD_COUNTS_LOOKUPS: loom_command_flag = 16384;
 
 pub type loom_arg_flag = u32;
 pub const LOOM_ARG_READS_VALUE: loom_arg_flag = 1;
@@ -578,6 +579,8 @@ pub const LOOM_KEYTYPE_OTHER: loom_keytype = 2;
 pub struct loom_key_info {
     pub len: u64,
     pub expires_ms: u64,
+    pub n_hits: u32,
+    pub idle_s: u32,
 }
 record!(loom_key_info);
 
@@ -1047,6 +1050,8 @@ pub struct loom_requests {
     pub submit: Option<unsafe extern "C" fn(_: *mut loom_requests, argc: u32,
         argv: *const loom_slice, note: loom_slice)>,
     pub missing_bytes: u64,
+    pub has_unrendered: bool,
+    pub waits: bool,
 }
 record!(loom_requests, struct_size);
 
@@ -1058,6 +1063,8 @@ pub struct loom_response {
     pub n_items: usize,
     pub items: *const loom_reply_item,
     pub out: *mut loom_writer,
+    pub follow_ups: *mut loom_requests,
+    pub disconnect: Option<unsafe extern "C" fn(_: *const loom_response, reason: loom_slice)>,
 }
 record!(loom_response, struct_size);
 

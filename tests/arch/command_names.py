@@ -42,7 +42,8 @@ NAMES_DATA_COMMANDS = {
     "admin/introspect_traits.c",  # It repeats what Valkey reports for each command.
     # These send commands, as a client would.
     "cluster/forwarding/divide.c", "cluster/forwarding/scatter.c", "console/endpoint_key_changes.c",
-    "console/endpoint_keys.c", "migrate/migration.c", "sort/cmd_sort.c", "sources/cached.c", "sources/dead_letters.c",
+    "console/endpoint_keys.c", "migrate/migration.c", "protocols/flush_later.c", "sort/cmd_sort.c", "sources/cached.c",
+    "sources/dead_letters.c",
 }
 # These are also options, events or ordinary words. They fail only next to the name of a running command.
 COMMON_WORDS = {"append", "copy", "del", "digest", "dump", "expire", "get", "keys", "object", "persist", "rename",

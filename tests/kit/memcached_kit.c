@@ -31,22 +31,69 @@ static void memcached_kit_write(struct loom_writer *writer, const void *data, si
     memcached_kit_append(&kit->output, data, len);
 }
 
+static void memcached_kit_disconnect(const struct loom_response *response, struct loom_slice reason)
+{
+    struct memcached_kit *kit = (void *)((char *)response->out - offsetof(struct memcached_kit, writer));
+
+    kit->is_closed = reason.len <= 300;
+    memcached_kit_expect(kit->is_closed, "the reason is too long");
+}
+
+/* A command is answered when it is submitted, and its note and reply wait here for render(). */
+struct memcached_kit_response {
+    struct memcached_kit_response *next;
+    struct memcached_kit_bytes note, texts[MEMCACHED_KIT_VALUES_MAX];
+    struct loom_reply_item items[MEMCACHED_KIT_VALUES_MAX];
+    size_t n_items;
+};
+
+static void memcached_kit_queue(struct memcached_kit *kit, uint32_t argc, const struct loom_slice *argv,
+                                struct loom_slice note)
+{
+    struct memcached_kit_response *r = calloc(1, sizeof *r), **last = &kit->queue;
+
+    memcached_kit_append(&r->note, note.data, note.len);
+    for (size_t i = 0; i < note.len; i++) kit->notes_hash = kit->notes_hash * 1000003 + (uint8_t)note.data[i];
+    r->n_items = argc > 0 ? kit->answer(kit, argc, argv, r->items) : 0;
+    for (size_t i = 0; i < r->n_items; i++) {
+        memcached_kit_append(&r->texts[i], r->items[i].text.data, r->items[i].text.len);
+        if (r->items[i].text.len > 0) r->items[i].text.data = r->texts[i].data;
+    }
+    while (*last != NULL) last = &(*last)->next;
+    *last = r;
+}
+
+static void memcached_kit_follow_up(struct loom_requests *requests, uint32_t argc, const struct loom_slice *argv,
+                                    struct loom_slice note)
+{
+    memcached_kit_queue((void *)((char *)requests - offsetof(struct memcached_kit, follow_ups)), argc, argv, note);
+}
+
+/* Made-up replies can lead to an endless chain of follow-ups, so the kit cuts a chain off. */
 static void memcached_kit_submit(struct loom_requests *requests, uint32_t argc, const struct loom_slice *argv,
                                  struct loom_slice note)
 {
     struct memcached_kit *kit = (void *)requests;
-    struct loom_reply_item items[MEMCACHED_KIT_VALUES_MAX];
-    struct memcached_kit_bytes copy = {0};
 
     memcached_kit_expect(++kit->n_submits <= LOOM_PROTOCOL_SUBMITS_MAX, "too many submits");
-    memcached_kit_append(&copy, note.data, note.len);
-    for (size_t i = 0; i < note.len; i++) kit->notes_hash = kit->notes_hash * 1000003 + (uint8_t)note.data[i];
-    size_t n = argc > 0 ? kit->answer(kit, argc, argv, items) : 0;
+    if (!kit->is_closed) memcached_kit_queue(kit, argc, argv, note);
+    for (unsigned n = 0; kit->queue != NULL; n++) {
+        struct memcached_kit_response *r = kit->queue;
 
-    memcached_ops->render(
-        kit->self, kit->state,
-        &(struct loom_response){sizeof(struct loom_response), {copy.data, copy.len}, n, items, &kit->writer});
-    free(copy.data);
+        kit->queue = r->next;
+        if (!kit->is_closed && n < 32)
+            memcached_ops->render(kit->self, kit->state,
+                                  &(struct loom_response){sizeof(struct loom_response),
+                                                          {r->note.data, r->note.len},
+                                                          r->n_items,
+                                                          r->items,
+                                                          &kit->writer,
+                                                          &kit->follow_ups,
+                                                          memcached_kit_disconnect});
+        for (size_t i = 0; i < r->n_items; i++) free(r->texts[i].data);
+        free(r->note.data);
+        free(r);
+    }
 }
 
 void *memcached_kit_option(struct memcached_kit *kit, const char *key)
@@ -72,7 +119,8 @@ void memcached_kit_open(struct memcached_kit *kit)
         *(void **)&entry = dlsym(file, LOOM_PLUGIN_ENTRY);
         memcached_ops = entry()->descriptors[0].ops;
     }
-    *kit = (struct memcached_kit){.requests = {sizeof kit->requests, true, memcached_kit_submit, 0},
+    *kit = (struct memcached_kit){.requests = {sizeof kit->requests, true, .submit = memcached_kit_submit},
+                                  .follow_ups = {sizeof kit->follow_ups, .submit = memcached_kit_follow_up},
                                   .writer = {sizeof kit->writer, memcached_kit_write},
                                   .self = calloc(1, memcached_ops->instance_size),
                                   .state = calloc(1, memcached_ops->state_size)};
@@ -96,13 +144,14 @@ void memcached_kit_send(struct memcached_kit *kit, const void *data, size_t len,
 
         piece = len - sent < piece_bytes ? len - sent : piece_bytes;
         memcached_kit_append(input, (const char *)data + sent, piece);
-        for (int64_t n = 1; n > 0 && used < input->len; used += n > 0 ? (size_t)n : 0) {
+        for (int64_t n = 1; n > 0 && used < input->len && !kit->is_closed; used += n > 0 ? (size_t)n : 0) {
             kit->n_submits = 0;
             n = memcached_ops->parse(kit->self, kit->state, (struct loom_slice){input->data + used, input->len - used},
                                      &kit->requests);
             memcached_kit_expect(n <= (int64_t)(input->len - used), "consumed more than the input");
             memcached_kit_expect(n != 0 || kit->n_submits == 0, "submitted an incomplete request");
-            kit->is_closed = n < 0;
+            memcached_kit_expect(!kit->requests.waits, "waits although every note has been rendered");
+            kit->is_closed |= n < 0;
         }
         input->len -= used;
         memmove(input->data, input->data + used, input->len);
@@ -123,7 +172,7 @@ struct memcached_fuzz {
 static size_t memcached_fuzz_answer(struct memcached_kit *kit, uint32_t argc, const struct loom_slice *argv,
                                     struct loom_reply_item *items)
 {
-    static const char *const replies[][7] = {{"_"},
+    static const char *const replies[][9] = {{"_"},
                                              {"+OK"},
                                              {"+NOT_FOUND"},
                                              {"+NOT_STORED"},
@@ -138,14 +187,19 @@ static size_t memcached_fuzz_answer(struct memcached_kit *kit, uint32_t argc, co
                                              {"*", "$data", ":"},
                                              {"*", "$", ":", "$1"},
                                              {"*", "$12", ":", "$18446744073709551615", ":", "+ZXW"},
-                                             {"*", ":", ":", "$1", ":", "+N"}};
+                                             {"*", ":", ":", "$1", ":", "+N"},
+                                             {"*", "$0", "*", "$a", "$ \xff"},
+                                             {"*", "$7", "*", "$key"},
+                                             {"*", "$12", ":", "$1", ":", "+X", ":", ":"},
+                                             {"-NOPERM x"}};
     struct memcached_fuzz *fuzz = (void *)kit;
     const uint8_t *choice = fuzz->choices + fuzz->n_commands++ % 3 * 2;
     size_t n = 0;
 
     for (uint32_t i = 0; i < argc; i++) /* The sanitizer checks that every argument is readable. */
         if (argv[i].len > 0) kit->notes_hash += argv[i].data[argv[i].len - 1] == '\n';
-    for (const char *const *value = replies[choice[0] % 16]; *value != NULL; value++)
+    for (const char *const *value = replies[choice[0] % 16 + (choice[0] % 16 >= 12 && choice[1] >> 6 == 1 ? 4 : 0)];
+         *value != NULL; value++)
         items[n++] = (struct loom_reply_item){
             **value, choice[0] & 16 ? INT64_MAX : -(choice[0] >> 5 & 1), {*value + 1, strlen(*value + 1)}};
     size_t replaced = choice[1] % 8, len = (size_t)1 << (choice[0] >> 6) * 4;

@@ -15,7 +15,9 @@ struct memcached_kit_bytes {
 
 struct memcached_kit {
     struct loom_requests requests; /* The test sets is_authenticated. */
+    struct loom_requests follow_ups;
     struct loom_writer writer;
+    struct memcached_kit_response *queue; /* The responses that have not been rendered. */
     /* answer() stores the reply of a command in `items`, and returns the number of its values. */
     size_t (*answer)(struct memcached_kit *, uint32_t argc, const struct loom_slice *argv,
                      struct loom_reply_item *items);

@@ -22,7 +22,7 @@ static struct {
     char *input_end, *note_end, *items_end, *state;
     struct translation *translation;
     bool is_authenticated, is_parsing;
-    uint32_t n_submits; /* The submit() calls in this call of parse(). */
+    uint32_t n_submits; /* The submit() calls in this parse(), or those left for this render(). */
     char shown[4 * SHOWN_BYTES + 32];
     char in_parse[512], in_render[512];
     struct error *error;
@@ -183,6 +183,7 @@ static bool parse_once(struct translation *to)
     if (result == 0 && checked.n_submits > 0)
         protocol_host_fault(
             "parse() called submit() and returned 0, so the request would run again");
+    if (requests.waits) protocol_host_fault("parse() set waits, although has_unrendered is false");
     if (result > 0 && input.len < to->announced_bytes)
         protocol_host_fault("parse() set missing_bytes too high: the host would wait for %llu "
                             "bytes, but the request was complete after %zu",
@@ -217,6 +218,27 @@ static void checked_write(struct loom_writer *writer, const void *at, size_t byt
     record_bytes(&checked.translation->output, at, bytes);
 }
 
+/* Follow-ups are not run. They count as output, because they distinguish one reply from another. */
+static void checked_follow_up(struct loom_requests *requests, uint32_t argc,
+                              const struct loom_slice *argv, struct loom_slice note)
+{
+    (void)requests;
+    if (checked.n_submits-- == 0) protocol_host_fault("render() submitted too many follow-ups");
+    if (note.len > LOOM_PROTOCOL_NOTE_MAX_BYTES)
+        protocol_host_fault("the note of a follow-up has %zu bytes, but the limit is %u", note.len,
+                            LOOM_PROTOCOL_NOTE_MAX_BYTES);
+    record_bytes(&checked.translation->output, "+", 1);
+    for (uint32_t i = 0; i < argc; i++)
+        record_bytes(&checked.translation->output, argv[i].data, argv[i].len);
+}
+
+static void checked_disconnect(const struct loom_response *response, struct loom_slice reason)
+{
+    (void)response;
+    record_bytes(&checked.translation->output, "disconnected: ", strlen("disconnected: "));
+    record_bytes(&checked.translation->output, reason.data, reason.len);
+}
+
 static size_t split_reply(const char *reply, struct loom_reply_item ret[REPLY_ITEMS_MAX])
 {
     size_t n = 0;
@@ -242,8 +264,12 @@ void protocol_host_render(size_t i, const char *reply)
         .note = {note, submission->note_bytes},
         .n_items = n,
         .items = memcpy(checked.items_end - n * sizeof *items, items, n * sizeof *items),
-        .out = &out};
+        .out = &out,
+        .follow_ups =
+            &(struct loom_requests){sizeof(struct loom_requests), .submit = checked_follow_up},
+        .disconnect = checked_disconnect};
 
+    checked.n_submits = LOOM_PROTOCOL_SUBMITS_MAX + (uint32_t)n;
     if (submission->note_bytes > 0)
         memcpy(note, checked.translation->notes.at + submission->note_offset,
                submission->note_bytes);

@@ -24,6 +24,8 @@ static const char memcached_usage[] =
     "Starts LoomCache with the options of memcached. See " MEMCACHED_GUIDE ".\n\n"
     "  -p, --port=PORT             the TCP port (default 11211)\n"
     "  -l, --listen=ADDRESSES      the addresses to listen on (default: all)\n"
+    "  -s, --unix-socket=FILE      listen on this Unix socket instead of a port\n"
+    "  -a, --unix-mask=MODE        the octal file mode of that socket (default 0700)\n"
     "  -m, --memory-limit=MIB      the memory for items (default 64)\n"
     "  -M, --disable-evictions     refuse writes when the memory is full\n"
     "  -I, --max-item-size=SIZE    the size limit of an item (default 1m)\n"
@@ -35,6 +37,7 @@ static const char memcached_usage[] =
     "  -Y, --auth-file=FILE        require a login with one of the lines USER:PASSWORD\n"
     "  -S, --enable-sasl           the same, with the file that MEMCACHED_SASL_PWDB names\n"
     "  -F, --disable-flush-all     refuse flush_all\n"
+    "  -X, --disable-dumping       refuse to list the keys\n"
     "  -v, --verbose               log debug messages, if given twice\n"
     "  -V, --version               print the version\n"
     "  --print-ini                 print the translation as an INI file, and start nothing";
@@ -84,7 +87,7 @@ struct memcached_config {
     struct text addresses, ignored;
     uint64_t memory_mib;
     unsigned verbosity;
-    bool refuses_flush, only_prints;
+    bool refuses_flush, refuses_lists, only_prints;
 };
 
 /* ---- options --------------------------------------------------------------------------------- */
@@ -181,6 +184,9 @@ static void read_option(struct memcached_config *config, int letter, char *value
     case 'u': config->user = value; break;
     case 'v': config->verbosity++; break;
     case 'F': config->refuses_flush = true; break;
+    case 'X': config->refuses_lists = true; break;
+    case 's': settings_put("protocol.memcached.socket", value, origin); break;
+    case 'a': settings_put("protocol.memcached.socket_mode", value, origin); break;
     case 'Y': config->logins_file = value; break;
     case 'S':
         if ((config->logins_file = getenv("MEMCACHED_SASL_PWDB")) != NULL) break;
@@ -193,7 +199,6 @@ static void read_option(struct memcached_config *config, int letter, char *value
         if (strcmp(value, "auto") == 0) break;
         launcher_fail(
             "-B: the port always accepts the text and the binary protocol. Remove the option");
-    case 's': launcher_fail("-s: the memcached protocol has no Unix socket. Use -l 127.0.0.1");
     case 'Z': launcher_fail("-Z: TLS needs a section [tls]. " USE_INI);
     case 'e': launcher_fail("-e: a warm restart needs server.persistence_enabled. " USE_INI);
     case 'V':
@@ -231,11 +236,15 @@ static void read_command_line(struct memcached_config *config, int argc, char **
 static void add_login(const struct memcached_config *config, char *name, char *password_rule,
                       const char *origin)
 {
-    static char on[] = "on", keys[] = "~*", commands[] = "+@all", no_flush[] = "-flushdb";
-    char *values[] = {name, on, password_rule, keys, commands, no_flush};
+    static char on[] = "on", keys[] = "~*", commands[] = "+@all", no_flush[] = "-flushdb",
+                no_scan[] = "-scan";
+    char *values[7] = {name, on, password_rule, keys, commands};
+    size_t n = 5;
 
     if (settings_get(launcher_format("users.%s", name)) != NULL) return; /* The first line wins. */
-    redis_add_user(NULL, &(struct directive){origin, "user", values, 5u + config->refuses_flush});
+    if (config->refuses_flush) values[n++] = no_flush;
+    if (config->refuses_lists) values[n++] = no_scan;
+    redis_add_user(NULL, &(struct directive){origin, "user", values, n});
 }
 
 static void read_logins(const struct memcached_config *config)
@@ -267,7 +276,9 @@ static void read_logins(const struct memcached_config *config)
 
 static void translate_clients(struct memcached_config *config)
 {
-    if (config->listen_port != NULL) {
+    if (settings_get("protocol.memcached.socket") != NULL) {
+        settings_put("protocol.memcached.port", "0", "-s");
+    } else if (config->listen_port != NULL) {
         if (config->addresses.used == 0)
             launcher_fail("-l: this machine has none of the addresses");
         if (*config->listen_port != '\0')
@@ -279,7 +290,12 @@ static void translate_clients(struct memcached_config *config)
         return;
     }
     settings_put("server.allow_open", "true", MEMCACHED_DEFAULT);
-    if (config->refuses_flush) settings_put("users.default", "on nopass ~* +@all -flushdb", "-F");
+    if (config->refuses_flush || config->refuses_lists)
+        settings_put("users.default",
+                     launcher_format("on nopass ~* +@all%s%s",
+                                     config->refuses_flush ? " -flushdb" : "",
+                                     config->refuses_lists ? " -scan" : ""),
+                     config->refuses_flush ? "-F" : "-X");
     if (getenv("MEMCACHED_PASSWORD") != NULL || getenv("MEMCACHED_PASSWORD_FILE") != NULL)
         launcher_log("warning: clients need no password, because only Bitnami's image reads "
                      "MEMCACHED_PASSWORD and MEMCACHED_PASSWORD_FILE. Use -Y instead");

@@ -23,6 +23,8 @@ enum mc_option {
     MC_EMPTY,
     MC_LEASE,
     MC_SHOWTTL,
+    MC_NOTOUCH,
+    MC_USAGE,
     MC_CAS,
     MC_NEWCAS,
     MC_INITIAL,
@@ -34,9 +36,9 @@ enum mc_option {
 };
 
 static const char *const option_names[MC_N_OPTIONS] = {
-    "withcas", "full",   "novalue", "add",    "replace", "append", "prepend",
-    "decr",    "stale",  "empty",   "lease",  "showttl", "cas",    "newcas",
-    "initial", "maxlen", "ttl",     "create", "recache"};
+    "withcas", "full",   "novalue", "add",    "replace", "append",  "prepend",
+    "decr",    "stale",  "empty",   "lease",  "showttl", "notouch", "usage",
+    "cas",     "newcas", "initial", "maxlen", "ttl",     "create",  "recache"};
 
 #define BIT(option) (1u << MC_##option)
 #define MODES (BIT(ADD) | BIT(REPLACE) | BIT(APPEND) | BIT(PREPEND))
@@ -186,9 +188,10 @@ static int64_t mc_ttl_of(const struct loom_call *c, uint64_t expires_ms)
     return (int64_t)((expires_ms - c->now_ms + 999) / 1000);
 }
 
-/* mc_reply_item() writes the full description. `event` is 'W', 'N' or 0, for the state. */
+/* mc_reply_item() writes the full description. `event` is 'W', 'N' or 0, for the state.
+ * `usage` is NULL, or the key's metadata from before this command. */
 static void mc_reply_item(struct loom_call *c, const struct mc_item *item, bool has_data,
-                          uint64_t expires_ms, char event)
+                          uint64_t expires_ms, char event, const struct loom_key_info *usage)
 {
     char state[3];
     size_t n = 0;
@@ -196,34 +199,50 @@ static void mc_reply_item(struct loom_call *c, const struct mc_item *item, bool 
     if (item->state & MC_ITEM_LEASED) state[n++] = 'Z';
     if (item->state & MC_ITEM_STALE) state[n++] = 'X';
     if (event != 0) state[n++] = event;
-    loom_reply_array(c, 5);
+    loom_reply_array(c, usage != NULL ? 7 : 5);
     if (has_data) loom_reply_bulk(c, item->data.data, item->data.len);
     else loom_reply_int(c, (int64_t)item->data.len);
     loom_reply_int(c, item->flags);
     mc_reply_cas(c, mc_item_cas(item));
     loom_reply_int(c, mc_ttl_of(c, expires_ms));
     loom_reply_status(c, n > 0 ? state : "", n);
+    if (usage == NULL) return;
+    loom_reply_int(c, usage->n_hits);
+    loom_reply_int(c,
+                   usage->idle_s != UINT32_MAX ? usage->idle_s : (int64_t)mc_item_age_s(c, item));
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
+/* mc_item_fetch() is mc_item_load() with the options NOTOUCH and USAGE. */
+static inline int mc_item_fetch(struct loom_call *c, const struct mc_options *o,
+                                enum loom_lookup mode, struct mc_item *item,
+                                struct loom_key_info *usage)
+{
+    if (o->given & BIT(USAGE)) loom_key_stat(c, 0, LOOM_LOOKUP_NOTOUCH, usage);
+    return mc_item_load(c, o->given & BIT(NOTOUCH) ? LOOM_LOOKUP_NOTOUCH : mode, item);
+}
+
 static void run_mc_get(struct loom_call *c)
 {
+    const uint32_t allowed = BIT(WITHCAS) | BIT(FULL) | BIT(NOVALUE) | BIT(NOTOUCH) | BIT(USAGE);
+    struct loom_key_info usage;
     struct mc_options o;
     struct mc_item item;
 
     o.given = 0;
-    if (c->argc > 2 && !mc_options_parse(c, 2, BIT(WITHCAS) | BIT(FULL) | BIT(NOVALUE), &o)) return;
-    if (mc_item_load(c, LOOM_LOOKUP_READ, &item) != 0) return;
+    if (c->argc > 2 && !mc_options_parse(c, 2, allowed, &o)) return;
+    if (mc_item_fetch(c, &o, LOOM_LOOKUP_READ, &item, &usage) != 0) return;
     if (item.data.data == NULL) {
         loom_reply_null(c);
-    } else if (o.given & (BIT(FULL) | BIT(NOVALUE))) {
-        mc_reply_item(c, &item, !(o.given & BIT(NOVALUE)), item.expires_ms, 0);
+    } else if (o.given & (BIT(FULL) | BIT(NOVALUE) | BIT(USAGE))) {
+        mc_reply_item(c, &item, !(o.given & BIT(NOVALUE)), item.expires_ms, 0,
+                      o.given & BIT(USAGE) ? &usage : NULL);
     } else {
-        loom_reply_array(c, o.given != 0 ? 3 : 2);
+        loom_reply_array(c, o.given & BIT(WITHCAS) ? 3 : 2);
         loom_reply_bulk(c, item.data.data, item.data.len);
         loom_reply_int(c, item.flags);
-        if (o.given != 0) mc_reply_cas(c, mc_item_cas(&item));
+        if (o.given & BIT(WITHCAS)) mc_reply_cas(c, mc_item_cas(&item));
     }
 }
 
@@ -241,11 +260,16 @@ static bool mc_lease_is_due(const struct loom_call *c, const struct mc_options *
 static void run_mc_touch(struct loom_call *c)
 {
     const uint32_t allowed = BIT(TTL) | BIT(NOVALUE) | BIT(LEASE) | BIT(CREATE) | BIT(RECACHE) |
-                             BIT(NEWCAS) | BIT(SHOWTTL);
+                             BIT(NEWCAS) | BIT(SHOWTTL) | BIT(NOTOUCH) | BIT(USAGE);
+    struct loom_key_info usage;
     struct mc_options o;
     struct mc_item item;
 
-    if (!mc_options_parse(c, 2, allowed, &o) || mc_item_load(c, LOOM_LOOKUP_WRITE, &item) != 0)
+    if (!mc_options_parse(c, 2, allowed, &o)) return;
+    /* Like GETEX, a call that returns data or asks for a lease counts as a hit or a miss. */
+    bool reads = !(o.given & BIT(NOVALUE)) || (o.given & BIT(LEASE));
+
+    if (mc_item_fetch(c, &o, reads ? LOOM_LOOKUP_READ : LOOM_LOOKUP_WRITE, &item, &usage) != 0)
         return;
     bool is_new = item.data.data == NULL;
 
@@ -261,7 +285,8 @@ static void run_mc_touch(struct loom_call *c)
     uint64_t old_ms = item.expires_ms;
 
     mc_reply_item(c, &item, !(o.given & BIT(NOVALUE)),
-                  mc_expiry_before(&o, MC_SHOWTTL, is_new, old_ms), wins ? 'W' : 0);
+                  mc_expiry_before(&o, MC_SHOWTTL, is_new, old_ms), wins ? 'W' : 0,
+                  o.given & BIT(USAGE) ? &usage : NULL);
     item.expires_ms = mc_expiry_before(&o, MC_N_OPTIONS, is_new, old_ms);
     if (wins) {
         /* A string becomes an item with the same CAS number, which the winner has just received. */
@@ -355,7 +380,7 @@ static void run_mc_store(struct loom_call *c)
      * because a string keeps its expiry. */
     if (!item.is_string) item.data.len += suffix.len;
     else if (loom_string_get(c, 0, LOOM_LOOKUP_NOTOUCH, &item.data) != 0) return;
-    mc_reply_item(c, &item, false, item.expires_ms, 0);
+    mc_reply_item(c, &item, false, item.expires_ms, 0, NULL);
 }
 
 static bool mc_is_space(char byte) { return byte == ' ' || (byte >= '\t' && byte <= '\r'); }
@@ -408,7 +433,7 @@ static void run_mc_arith(struct loom_call *c)
     mc_cas_renew(c, &o, &item);
     if (mc_item_save(c, &item, NO_SUFFIX) == 0)
         mc_reply_item(c, &item, true, mc_expiry_before(&o, MC_SHOWTTL, is_new, old_ms),
-                      is_new ? 'N' : 0);
+                      is_new ? 'N' : 0, NULL);
 }
 
 /* ---- deleting -------------------------------------------------------------------------------- */
@@ -448,12 +473,13 @@ static void run_mc_invalidate(struct loom_call *c)
 /* With LOOM_CMD_STRINGS, a write evicts exactly as much as its whole value needs, like SET. */
 /* clang-format off */
 #define WRITES(access, more) \
-    .flags = LOOM_CMD_FAST | LOOM_CMD_STRINGS | (more), .growth = LOOM_GROWTH_BY_ARGS, \
-    .keys = {LOOM_KEY(access, 1)}
+    .flags = LOOM_CMD_FAST | LOOM_CMD_STRINGS | LOOM_CMD_COUNTS_LOOKUPS | (more), \
+    .growth = LOOM_GROWTH_BY_ARGS, .keys = {LOOM_KEY(access, 1)}
 
 static const struct loom_command definitions[] = {
-    {.name = "mc.get", .run = run_mc_get, .arity = -2, .flags = LOOM_CMD_FAST,
-     .keys = {LOOM_KEY(LOOM_KEY_READ, 1)}, .syntax = "key [WITHCAS | FULL | NOVALUE]",
+    {.name = "mc.get", .run = run_mc_get, .arity = -2,
+     .flags = LOOM_CMD_FAST | LOOM_CMD_COUNTS_LOOKUPS, .keys = {LOOM_KEY(LOOM_KEY_READ, 1)},
+     .syntax = "key [WITHCAS | FULL | NOVALUE] [NOTOUCH] [USAGE]",
      .summary = "Returns the data and the flags of a memcached item.",
      .acl.redis_commands = "get mget"},
     {.name = "mc.set", .run = run_mc_set, .arity = -5,
@@ -475,7 +501,8 @@ static const struct loom_command definitions[] = {
      .acl.redis_commands = "incr incrby decr decrby expire pexpire",
      .no_undo_argc = LOOM_ANY_ARGC},
     {.name = "mc.touch", .run = run_mc_touch, .arity = -2, WRITES(LOOM_KEY_UPDATE, 0),
-     .syntax = "key [TTL ttl] [NOVALUE] [LEASE] [CREATE ttl] [RECACHE ttl] [SHOWTTL] [NEWCAS cas]",
+     .syntax = "key [TTL ttl] [NOVALUE] [LEASE] [CREATE ttl] [RECACHE ttl] [SHOWTTL] [NEWCAS cas] "
+               "[NOTOUCH] [USAGE]",
      .summary = "Returns a memcached item, and changes its TTL or takes its lease.",
      .acl.redis_commands = "get getex expire pexpire persist set setnx"},
     {.name = "mc.delete", .run = run_mc_delete, .arity = 2,

@@ -74,14 +74,11 @@ int mc_item_load(struct loom_call *c, enum loom_lookup mode, struct mc_item *ret
 {
     struct loom_key_info info;
     struct loom_value value;
-    enum loom_keytype type = loom_key_stat(c, 0, LOOM_LOOKUP_NOTOUCH, &info);
+    enum loom_keytype type = loom_key_stat(c, 0, mode, &info);
 
     *ret =
         (struct mc_item){.expires_ms = info.expires_ms, .is_string = type == LOOM_KEYTYPE_STRING};
-    if (type == LOOM_KEYTYPE_NONE) {
-        loom_key_stat(c, 0, mode, NULL);
-        return 0;
-    }
+    if (type == LOOM_KEYTYPE_NONE) return 0;
     int rc = loom_value_get(c, 0, ret->is_string ? NULL : &mc_item_type, &value);
 
     if (rc != 0) return rc;
@@ -136,6 +133,14 @@ uint64_t mc_item_cas(const struct mc_item *item)
         hash = mc_item_mix(hash ^ mc_item_word(item->data.data + i));
     memcpy(last, item->data.data + i, item->data.len - i);
     return mc_item_mix(hash ^ mc_item_word(last)) >> 2 | 1ull << 62;
+}
+
+uint64_t mc_item_age_s(const struct loom_call *c, const struct mc_item *item)
+{
+    uint64_t written_ms = item->cas >> COUNTER_BITS;
+
+    return written_ms > c->now_ms / 2 && written_ms < c->now_ms ? (c->now_ms - written_ms) / 1000
+                                                                : 0;
 }
 
 uint64_t mc_item_next_cas(struct loom_call *c, uint64_t old_cas)

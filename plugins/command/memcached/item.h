@@ -32,7 +32,7 @@ struct mc_item {
 
 extern const struct loom_type mc_item_type;
 
-/* mc_item_load() reads the key's item or string. The lookup of a missing key counts as `mode`.
+/* mc_item_load() reads the key's item or string. The lookup counts as `mode`.
  * Errors: -WRONGTYPE for any other type, and the errors of loom_value_get(). */
 int mc_item_load(struct loom_call *c, enum loom_lookup mode, struct mc_item *ret);
 
@@ -44,6 +44,10 @@ int mc_item_save(struct loom_call *c, const struct mc_item *item, struct loom_sl
 /* mc_item_cas() returns the item's CAS number. That of a string is a hash of its bytes, which is
  * never 0, never a generated number, and below 2^63. Cost: linear in the length of a string. */
 uint64_t mc_item_cas(const struct mc_item *item);
+
+/* mc_item_age_s() returns the seconds since the item got its CAS number, or 0 if the number does
+ * not come from the clock. */
+uint64_t mc_item_age_s(const struct loom_call *c, const struct mc_item *item);
 
 /* mc_item_next_cas() generates a CAS number that this process has never given out. old_cas is the
  * number that it replaces, or 0 if that is unknown. The README has the guarantees. */

@@ -29,7 +29,7 @@ struct pause { /* The module's state for CLIENT PAUSE. The deadline is server->p
 
 struct admin {
     struct pause pause;
-    struct admin_socket socket;
+    struct unix_listener socket;
     struct control_queue control;
     struct apply_jobs jobs;
     uv_signal_t hangup;            /* hangup.data points to the server while SIGHUP is handled. */

@@ -1,20 +1,12 @@
 /* This file accepts client connections on the Unix socket server.admin_socket. */
-#include <errno.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <sys/un.h>
-#include <unistd.h>
 
 #include "core/server/audit.h"
-#include "core/server/listen.h"
 #include "plugins/internal/admin/admin.h"
 
 /* This many connections are allowed beyond server.max_clients, so that a full node can still be
  * administered. */
 #define EXTRA_CLIENTS 16u
-/* The sleep when no file descriptor is available. The listener stays readable, so the loop would
- * otherwise spin. */
-#define PAUSE_US 1000
 
 enum socket_access { SOCKET_OWNER, SOCKET_GROUP, SOCKET_ALL };
 
@@ -30,73 +22,22 @@ static const struct socket_config *socket_config_of(const struct config *config)
     return config_values(config, &admin_socket_options);
 }
 
-static void on_client(uv_poll_t *poll, int status, int events)
-{
-    struct server *server = poll->data;
-    /* cppcheck-suppress nullPointer ; the address is not wanted */
-    int fd = accept4(admin_of(server)->socket.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
-
-    (void)status, (void)events;
-    if (fd < 0 && (errno == EMFILE || errno == ENFILE)) usleep(PAUSE_US);
-    if (fd < 0) return;
-    METRIC_ADD(server->stats.connections_received, 1);
-    if (LOAD_RELAXED(server->n_clients) < LOAD_RELAXED(server->limits.max_clients) + EXTRA_CLIENTS)
-        listen_pass_to(server->loops[0], fd);
-    else listen_refuse(server, fd, LISTEN_MAX_CLIENTS_ERROR);
-}
-
-/* remove_stale() deletes a socket that a killed node left at this path. It never deletes a regular
- * file, or the socket of a running node. */
-static void remove_stale(const struct sockaddr_un *at)
-{
-    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    struct stat st;
-
-    if (fd < 0) return;
-    if (lstat(at->sun_path, &st) == 0 && S_ISSOCK(st.st_mode) &&
-        connect(fd, (const struct sockaddr *)at, sizeof *at) != 0 && errno == ECONNREFUSED)
-        unlink(at->sun_path);
-    close(fd);
-}
-
 int admin_socket_open(struct server *server, struct error *error)
 {
-    struct admin_socket *own = &admin_of(server)->socket;
-    const char *path = socket_config_of(server->config)->path;
     static const mode_t modes[] = {
         [SOCKET_OWNER] = 0600, [SOCKET_GROUP] = 0660, [SOCKET_ALL] = 0666};
-    mode_t mode = modes[socket_config_of(server->config)->access];
-    struct sockaddr_un at = {.sun_family = AF_UNIX};
+    const struct socket_config *config = socket_config_of(server->config);
+    struct unix_listener *own = &admin_of(server)->socket;
 
-    if (*path == '\0') return 0;
-    snprintf(at.sun_path, sizeof at.sun_path, "%s", path);
-    remove_stale(&at);
-    own->fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    own->is_bound = own->fd >= 0 && bind(own->fd, (struct sockaddr *)&at, sizeof at) == 0;
-    /* No client can connect before listen(), so the file mode between bind() and chmod() does not
-     * matter. */
-    bool listens = own->is_bound && chmod(path, mode) == 0 &&
-                   listen(own->fd, (int)server->config->server.backlog) == 0;
-    int rc = listens ? uv_poll_init(&server->uv, &own->poll, own->fd) : -errno;
-
-    if (rc == 0) own->poll.data = server;
-    if (rc == 0) rc = uv_poll_start(&own->poll, UV_READABLE, on_client);
-    if (rc == 0) return 0;
-    if (!own->is_bound && own->fd >= 0) close(own->fd);
-    return error_set(error, LOOM_E_IO, "cannot listen on server.admin_socket = %s: %s", path,
-                     strerror(-rc));
+    if (*config->path == '\0') return 0;
+    *own = (struct unix_listener){.path = config->path,
+                                  .mode = modes[config->access],
+                                  .n_extra_clients = EXTRA_CLIENTS,
+                                  .n_loops = 1};
+    return unix_listener_open(own, server, "server.admin_socket", error);
 }
 
-void admin_socket_close(struct server *server)
-{
-    struct admin_socket *own = &admin_of(server)->socket;
-
-    if (!own->is_bound) return;
-    if (own->poll.data != NULL) uv_close((uv_handle_t *)&own->poll, NULL);
-    unlink(socket_config_of(server->config)->path);
-    close(own->fd);
-    own->is_bound = false;
-}
+void admin_socket_close(struct server *server) { unix_listener_close(&admin_of(server)->socket); }
 
 bool admin_socket_is_exclusive(const struct config *config)
 {
@@ -115,7 +56,7 @@ static bool check_connection(struct call *call, bool again)
     (void)again;
     if (!launcher_permits(call)) return false;
     if (!(call->command->flags & COMMAND_ADMIN) || !admin_socket_is_exclusive(server->config) ||
-        conn_is_local(conn_of(call->session)))
+        protection_is_admin_socket(conn_of(call->session)))
         return true;
     audit_report(server,
                  &(struct audit_event){AUDIT_ACCESS, AUDIT_DENIED, .session = call->session},

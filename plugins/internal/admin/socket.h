@@ -4,12 +4,7 @@
 #define PLUGINS_INTERNAL_ADMIN_SOCKET_H
 
 #include "core/server/module.h"
-
-struct admin_socket {
-    bool is_bound;
-    int fd;
-    uv_poll_t poll; /* poll.data points to the server while the socket is polled. */
-};
+#include "plugins/internal/common/unix_listener.h"
 
 extern const struct config_table admin_socket_options;
 /* The filter enforces server.admin_socket_only, and calls launcher_permits(). */

@@ -20,13 +20,23 @@ static bool is_loopback_peer(const struct conn *conn)
            (IN6_IS_ADDR_LOOPBACK(six) || (IN6_IS_ADDR_V4MAPPED(six) && six->s6_addr[12] == 127));
 }
 
+bool protection_is_admin_socket(const struct conn *conn)
+{
+    int family = 0;
+    socklen_t bytes = sizeof family;
+
+    if (conn->relayed_peer != NULL || conn->protocol != NULL) return false;
+    return getsockopt(conn->fd, SOL_SOCKET, SO_DOMAIN, &family, &bytes) == 0 && family == AF_UNIX;
+}
+
 enum client_route protection_route_of(const struct call *call)
 {
     const struct conn *conn = conn_of(call->session);
 
     /* The console may be behind a reverse proxy, so its address proves nothing. */
     if (call->detached || conn->relayed_peer != NULL) return ROUTE_REMOTE;
-    if (!conn_is_local(conn)) return is_loopback_peer(conn) ? ROUTE_LOCAL : ROUTE_REMOTE;
+    if (!protection_is_admin_socket(conn))
+        return is_loopback_peer(conn) ? ROUTE_LOCAL : ROUTE_REMOTE;
     /* Under the launcher, the socket is Redis' unixsocket, which applications use. */
     return ini_find(config_sources(server_of(call)->config), "launcher", "save") != NULL
                ? ROUTE_LOCAL

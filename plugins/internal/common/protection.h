@@ -9,7 +9,7 @@
 #ifndef PLUGINS_INTERNAL_COMMON_PROTECTION_H
 #define PLUGINS_INTERNAL_COMMON_PROTECTION_H
 
-#include "core/server/server.h"
+#include "core/server/conn.h"
 
 /* These values are part of peer messages. */
 enum client_route { ROUTE_REMOTE, ROUTE_LOCAL, ROUTE_ADMIN_SOCKET };
@@ -18,6 +18,9 @@ enum client_route { ROUTE_REMOTE, ROUTE_LOCAL, ROUTE_ADMIN_SOCKET };
 enum protection { ENABLED_FOR_NONE, ENABLED_FOR_ALL, ENABLED_FOR_LOCAL };
 extern const char *const protection_choices[];
 
+/* protection_is_admin_socket() returns true for a connection through a Unix socket, unless it is
+ * relayed or belongs to the socket of another protocol. */
+bool protection_is_admin_socket(const struct conn *conn);
 /* protection_route_of() returns the route of the client that has sent a command. */
 enum client_route protection_route_of(const struct call *call);
 static inline bool protection_enables(enum protection value, enum client_route route)

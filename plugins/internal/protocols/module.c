@@ -1,6 +1,8 @@
 /* This file creates a plugin instance for each [protocol.NAME] section, and attaches the
  * connections of its port. */
 #include <netinet/in.h>
+#include <stdlib.h>
+#include <sys/un.h>
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
@@ -16,14 +18,17 @@ static struct protocol_buffers protocol_buffers[SERVER_LOOPS_MAX];
 /* protocol_port_of() returns the port that accepted a socket, or NULL if that speaks RESP. */
 static const struct protocol_port *protocol_port_of(int fd)
 {
-    /* The family and port have the same offsets as in sockaddr_in. */
-    struct sockaddr_in6 at = {0};
-    socklen_t bytes = sizeof at;
+    union {
+        struct sockaddr_un local;
+        struct sockaddr_in6 ip; /* The family and port have the same offsets as in sockaddr_in. */
+    } at = {0};
 
-    if (getsockname(fd, (struct sockaddr *)&at, &bytes) != 0 || at.sin6_family == AF_UNIX)
-        return NULL;
-    for (size_t i = 0; i < n_protocol_ports; i++)
-        if (protocol_ports[i].settings->port == ntohs(at.sin6_port)) return &protocol_ports[i];
+    if (getsockname(fd, (struct sockaddr *)&at, &(socklen_t){sizeof at}) != 0) return NULL;
+    for (const struct protocol_port *p = protocol_ports; p < protocol_ports + n_protocol_ports; p++)
+        if (at.ip.sin6_family != AF_UNIX
+                ? p->settings->port == ntohs(at.ip.sin6_port)
+                : *at.local.sun_path != '\0' && strcmp(p->settings->socket, at.local.sun_path) == 0)
+            return p;
     return NULL;
 }
 
@@ -58,6 +63,7 @@ static void protocol_free(struct conn *conn)
 
     reply_free(&t->input);
     reply_free(&t->notes);
+    follow_ups_free(t);
     mem_free(MEM_CONN, t);
 }
 
@@ -93,7 +99,7 @@ static int protocol_add_port(struct config *config, const struct config_key *key
     if (rc != 0) return rc;
     if (ops->init != NULL && (rc = ops->init(instance->self, &instance->host)) != 0)
         return plugin_instance_failed(instance, rc, error);
-    protocol_ports[n_protocol_ports++] = (struct protocol_port){key->values, ops, instance};
+    protocol_ports[n_protocol_ports++] = (struct protocol_port){key->values, ops, instance, {}};
     return 0;
 }
 
@@ -138,17 +144,45 @@ static int protocols_prepare(struct server *server, struct error *error)
 
     if (rc != 0) return rc;
     for (const struct protocol_port *p = protocol_ports; p < protocol_ports + n_protocol_ports; p++)
-        LOG_INFO("protocol", "protocol configured: [%s] serves database %u on port %u with %s",
+        LOG_INFO("protocol", "protocol configured: [%s] serves database %u on port %u%s%s with %s",
                  p->instance->env.section, p->settings->db, p->settings->port,
+                 *p->settings->socket != '\0' ? " and socket " : "", p->settings->socket,
                  p->instance->plugin->name);
     if (n_protocol_ports > 0) server->protocols = &protocol_conn_ops;
     return 0;
 }
 
+static int protocols_open_sockets(struct server *server, struct error *error)
+{
+    int rc = 0;
+
+    for (size_t i = 0; rc == 0 && i < n_protocol_ports; i++) {
+        struct protocol_port *p = &protocol_ports[i];
+        char setting[CONFIG_NAME_MAX];
+
+        if (*p->settings->socket == '\0') continue;
+        snprintf(setting, sizeof setting, "%s.socket", p->instance->env.section);
+        p->listener =
+            (struct unix_listener){.path = p->settings->socket,
+                                   .mode = (mode_t)strtoul(p->settings->socket_mode, NULL, 8),
+                                   .n_loops = SERVER_LOOPS_MAX};
+        rc = unix_listener_open(&p->listener, server, setting, error);
+    }
+    return rc;
+}
+
+static void protocols_close_sockets(struct server *server)
+{
+    (void)server;
+    for (size_t i = 0; i < n_protocol_ports; i++) unix_listener_close(&protocol_ports[i].listener);
+}
+
 const struct module protocols_module = {
     .name = "protocols",
     .options = &protocols_options,
-    .start = {[MODULE_PREPARE] = protocols_prepare},
-    .stop = {[MODULE_CLOSE] = protocols_close},
+    .commands = (const struct command *const[]){protocol_commands, NULL},
+    .start = {[MODULE_PREPARE] = protocols_prepare, [MODULE_OPEN] = protocols_open_sockets},
+    .stop = {[MODULE_CANCEL] = protocols_close_sockets, [MODULE_CLOSE] = protocols_close},
+    .tick = flush_later_tick,
     .check_config = protocols_check_config,
 };

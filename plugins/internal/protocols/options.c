@@ -12,9 +12,14 @@
 static const struct config_def protocol_section_defs[] = {
     SECTION_DEF("plugin", STR, plugin, "", 0, OPTION_KEY_MAX - 1,
         "The name of the protocol plugin, such as memcached. The default is NAME."),
-    SECTION_DEF("port", U32, port, "11211", 1, 65535,
-        "The TCP port. It has the addresses of server.bind, and uses TLS if server.port does.",
+    SECTION_DEF("port", U32, port, "11211", 0, 65535,
+        "The TCP port. It has the addresses of server.bind, and uses TLS if server.port does. With "
+        "0, clients can use only the socket.",
         .option.flags = LOOM_OPTION_REQUIRED),
+    SECTION_DEF("socket", STR, socket, "", 0, 107,
+        "The path of a Unix socket for the same protocol. If empty, no socket is created."),
+    SECTION_DEF("socket_mode", STR, socket_mode, "0700", 1, 4,
+        "The file mode of the socket, as an octal number."),
     SECTION_DEF("database", U32, db, "0", 0, STORE_DBS - 1,
         "The database that the clients of this port use, and may flush.",
         .option.flags = LOOM_OPTION_REQUIRED, .scope = CONFIG_LOCAL_ALIKE),
@@ -66,14 +71,21 @@ static int protocol_check_section(const struct config *config, const char *secti
         return error_set(error, LOOM_E_CONFIG,
                          "the key database is missing. Clients of this port can flush their "
                          "database, so choose one from 0 to 15 that holds nothing else of value");
-    if (rival != NULL)
+    if (settings->port == 0 && *settings->socket == '\0')
+        return error_set(error, LOOM_E_CONFIG,
+                         "no client could connect. Set a port other than 0, or the key socket");
+    if (settings->socket_mode[strspn(settings->socket_mode, "01234567")] != '\0')
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid socket_mode %s: expected an octal number, such as 0770",
+                         settings->socket_mode);
+    if (rival != NULL && settings->port != 0)
         return error_set(error, LOOM_E_CONFIG, "port conflict: %s is also %u. Change one of them",
                          rival->name, settings->port);
     if (!config->server.enabled)
         return error_set(error, LOOM_E_CONFIG,
                          "the port cannot open, because [server] enabled = false. Remove the "
                          "section, or enable the server");
-    if (*settings->user != '\0' && !config->server.allow_open &&
+    if (*settings->user != '\0' && settings->port != 0 && !config->server.allow_open &&
         config_is_remote(config->server.bind))
         return error_set(error, LOOM_E_CONFIG,
                          "refusing to accept remote clients without a password: user is set, and "
@@ -111,7 +123,7 @@ static void protocols_warn(struct config *config)
     for (size_t at = 0; (key = section_next(&protocol_sections, config, &at)) != NULL;) {
         const struct protocol_settings *settings = key->values;
 
-        if (*settings->user != '\0' && config_is_remote(config->server.bind))
+        if (*settings->user != '\0' && settings->port != 0 && config_is_remote(config->server.bind))
             config_warn(config,
                         "unauthenticated remote access is allowed: any host that can reach port %u "
                         "needs no password, and acts as [%s] user = %.100s. Remove that key unless "

@@ -4,7 +4,6 @@
 
 #include "core/base/log.h"
 #include "core/plugin/slow.h"
-#include "core/server/conn_requests.h"
 #include "core/server/login.h"
 #include "plugins/internal/protocols/protocols.h"
 
@@ -97,25 +96,26 @@ static bool protocol_add_command(struct protocol_batch *b, uint32_t argc,
     return true;
 }
 
+const char *protocol_check_submit(uint32_t argc, const struct loom_slice *argv,
+                                  struct loom_slice note)
+{
+    if (note.len > LOOM_PROTOCOL_NOTE_MAX_BYTES) return "submitted an oversized note";
+    if (argc > 0 && protocol_breaks_pairing(argv[0]))
+        return "submitted a command that may not have exactly one reply in RESP2";
+    return NULL;
+}
+
 static void protocol_submit(struct loom_requests *requests, uint32_t argc,
                             const struct loom_slice *argv, struct loom_slice note)
 {
     struct protocol_batch *b = (struct protocol_batch *)(void *)requests;
-    struct reply *notes = &protocol_conn_of(b->conn)->notes;
 
-    if (++b->n_submits > LOOM_PROTOCOL_SUBMITS_MAX) b->fault = "called submit() too often";
-    else if (note.len > LOOM_PROTOCOL_NOTE_MAX_BYTES) b->fault = "submitted an oversized note";
-    else if (argc > 0 && protocol_breaks_pairing(argv[0]))
-        b->fault = "submitted a command that may not have exactly one reply in RESP2";
     if (b->fault != NULL || b->has_failed) return;
-    size_t bytes = protocol_note_bytes(note.len);
-    struct protocol_note *head = (struct protocol_note *)(void *)reply_reserve(notes, bytes);
-
-    b->has_failed = head == NULL || (argc > 0 && !protocol_add_command(b, argc, argv));
-    if (b->has_failed) return;
-    *head = (struct protocol_note){(uint32_t)note.len, argc > 0, false};
-    if (note.len > 0) memcpy(head + 1, note.data, note.len);
-    notes->bytes += bytes;
+    b->fault = ++b->n_submits > LOOM_PROTOCOL_SUBMITS_MAX ? "called submit() too often"
+                                                          : protocol_check_submit(argc, argv, note);
+    if (b->fault != NULL) return;
+    b->has_failed = !protocol_add_note(&protocol_conn_of(b->conn)->notes, note, argc > 0) ||
+                    (argc > 0 && !protocol_add_command(b, argc, argv));
 }
 
 /* ---- parsing --------------------------------------------------------------------------------- */
@@ -138,24 +138,34 @@ static int64_t protocol_call_parse(struct protocol_batch *b, struct loom_slice i
 
     b->n_submits = 0;
     b->public.missing_bytes = 0;
+    b->public.has_unrendered = note_bytes != t->notes.start;
+    b->public.waits = false;
     b->public.is_authenticated = b->conn->session.authenticated;
     SLOW_CALL(n = port->ops->parse(port->instance->self, t->state, input, &b->public));
     if (n > (int64_t)input.len) b->fault = "consumed more than its input";
     if (n == 0 && b->n_submits != 0) b->fault = "submitted a command for an incomplete request";
+    if (b->public.waits && (n != 0 || !b->public.has_unrendered))
+        b->fault = "set waits, but consumed input or had no note to wait for";
+    t->is_waiting = b->public.waits;
     if (b->fault == NULL && !b->has_failed) return n;
     b->n = n_commands;
     t->notes.bytes = note_bytes;
     return -1;
 }
 
+void protocol_report_fault(const struct conn *conn, const char *function, const char *fault)
+{
+    struct plugin_instance *instance = protocol_conn_of(conn)->port->instance;
+
+    __atomic_fetch_add(&instance->n_faults, 1, __ATOMIC_RELAXED);
+    LOG_ERROR("protocol", "client disconnected: id %" PRIu64 ": %s() of protocol %s %s",
+              conn->session.id, function, instance->plugin->name, fault);
+}
+
 static void protocol_report_failure(const struct protocol_batch *b)
 {
-    struct plugin_instance *instance = protocol_conn_of(b->conn)->port->instance;
-
     if (b->fault != NULL) {
-        __atomic_fetch_add(&instance->n_faults, 1, __ATOMIC_RELAXED);
-        LOG_ERROR("protocol", "client disconnected: id %" PRIu64 ": parse() of protocol %s %s",
-                  b->conn->session.id, instance->plugin->name, b->fault);
+        protocol_report_fault(b->conn, "parse", b->fault);
     } else if (b->has_failed) {
         LOG_WARN("protocol",
                  "client disconnected: id %" PRIu64 ": its request exceeds the available memory, "
@@ -225,7 +235,7 @@ static bool protocol_receive_large(struct protocol_batch *b, struct loom_slice *
     /* The command may overwrite or free the bytes around its argument, so all others are copied. */
     b->input = slice_of(NULL, 0);
     b->blob = whole.blobs[0];
-    int64_t n = protocol_call_parse(b, request);
+    int64_t n = protocol_conn_of(conn)->is_waiting ? 0 : protocol_call_parse(b, request);
 
     b->blob = NULL;
     if (n >= 0 && (size_t)n < request.len)
@@ -256,7 +266,8 @@ static bool protocol_begin_large(struct protocol_batch *b, struct loom_slice *in
  * It keeps the rest. */
 static bool protocol_parse_buffered(struct protocol_batch *b, struct loom_slice input)
 {
-    struct reply *kept = &protocol_conn_of(b->conn)->input;
+    struct protocol_conn *t = protocol_conn_of(b->conn);
+    struct reply *kept = &t->input;
 
     if (b->conn->pending != NULL && !protocol_receive_large(b, &input)) return false;
     bool is_kept = reply_waiting(kept) != 0;
@@ -265,8 +276,16 @@ static bool protocol_parse_buffered(struct protocol_batch *b, struct loom_slice 
         if (input.len > 0) protocol_keep(kept, input);
         input = slice_of(kept->at + kept->start, reply_waiting(kept));
     }
-    if ((b->has_failed = kept->failed) || !protocol_parse_all(b, &input)) return false;
-    if (input.len >= BLOB_AT_HAND_BYTES && !protocol_begin_large(b, &input)) return false;
+    if ((b->has_failed = kept->failed)) return false;
+    if (t->is_waiting) {
+        /* Further input stays in the socket, so that the wait cannot fill the buffer. */
+        conn_pause_reading(b->conn);
+        t->is_paused = true;
+    } else if (!protocol_parse_all(b, &input)) {
+        return false;
+    }
+    if (input.len >= BLOB_AT_HAND_BYTES && !t->is_waiting && !protocol_begin_large(b, &input))
+        return false;
     if (is_kept) protocol_keep_only(kept, input);
     else if (input.len == 0) return true;
     else protocol_keep(kept, input);
@@ -275,19 +294,6 @@ static bool protocol_parse_buffered(struct protocol_batch *b, struct loom_slice 
     b->has_failed =
         kept->failed || input.len > LOAD_RELAXED(b->conn->loop->server->limits.query_buffer_max);
     return !b->has_failed;
-}
-
-/* protocol_queue_quit() makes a connection with pending commands close after them. Closing it now
- * would cancel a blocking command. It returns false if memory ran out. */
-static bool protocol_queue_quit(struct conn *conn)
-{
-    static const struct loom_slice quit = {"quit", 4};
-    struct protocol_conn *t = protocol_conn_of(conn);
-
-    reply_raw(&t->notes, &(struct protocol_note){0, true, true}, sizeof(struct protocol_note));
-    if (t->notes.failed) return false;
-    conn_execute(conn, &(struct execute_item){1, &quit, NULL}, 1);
-    return t->is_ending = true;
 }
 
 /* protocol_log_in() gives a client that has not logged in the user of its port. Without that user,
@@ -330,5 +336,7 @@ bool protocol_serve(struct conn *conn, struct loom_slice input)
     if (t->input.at != NULL && (!stays_open || reply_waiting(&t->input) == 0))
         reply_free(&t->input);
     t->head.input_bytes = t->input.capacity;
-    return stays_open || (conn_has_requests(conn) && protocol_queue_quit(conn));
+    /* Closing now would cancel a blocking command, and the follow-ups of earlier requests. */
+    t->is_ending = !stays_open;
+    return true;
 }

@@ -69,8 +69,8 @@ static const struct mc_opcode opcodes[256] = {
     [0x1e] = {MC_OP_TOUCH, 4, true, FETCHES | MC_QUIET, 0},
     [0x23] = {MC_OP_TOUCH, 4, true, FETCHES | MC_WITH_KEY, 0},
     [0x24] = {MC_OP_TOUCH, 4, true, FETCHES | MC_WITH_KEY | MC_QUIET, 0},
-    [0x01] = {MC_OP_STORE, 8, true, 0, 'S'},
-    [0x11] = {MC_OP_STORE, 8, true, MC_QUIET, 'S'},
+    [0x01] = {MC_OP_STORE, 8, true, MC_REMOVES, 'S'},
+    [0x11] = {MC_OP_STORE, 8, true, MC_REMOVES | MC_QUIET, 'S'},
     [0x02] = {MC_OP_STORE, 8, true, 0, 'E'},
     [0x12] = {MC_OP_STORE, 8, true, MC_QUIET, 'E'},
     [0x03] = {MC_OP_STORE, 8, true, 0, 'R'},
@@ -169,6 +169,10 @@ static void mc_binary_store(struct mc_request *r, const struct mc_frame *f)
     bool swaps = f->cas != 0 && f->extras.len > 0;
 
     r->note.action = swaps ? MC_DO_CAS : MC_DO_STORE;
+    if (r->note.bits & MC_REMOVES) {
+        mc_note_add_key(r, f->key);
+        mc_key_set_add(&r->connection->storing, f->key);
+    }
     if (mc_command_store(r, swaps ? 'S' : f->opcode->mode, swaps, f->key, f->value,
                          mc_extras_u32(f, 0), mc_ttl_from_exptime(mc_extras_u32(f, 4))) &&
         !(r->note.bits & MC_QUIET))
@@ -201,17 +205,6 @@ static void mc_binary_delete(struct mc_request *r, const struct mc_frame *f)
     mc_submit(r);
 }
 
-static void mc_binary_flush(struct mc_request *r, const struct mc_frame *f)
-{
-    if (mc_ttl_from_exptime(mc_extras_u32(f, 0)) > 0) {
-        mc_binary_respond(r, MC_STATUS_INVALID, MC_WORD("A flush with a delay is not supported"));
-        return;
-    }
-    r->note.action = MC_DO_FLUSH;
-    mc_arg(r, MC_WORD("FLUSHDB"));
-    mc_submit(r);
-}
-
 /* mc_binary_login() parses the message of SASL PLAIN: an identity, which grants nothing here, the
  * user and the password, separated by NUL. */
 static void mc_binary_login(struct mc_request *r, const struct mc_frame *f)
@@ -235,7 +228,7 @@ static void mc_binary_dispatch(struct mc_request *r, const struct mc_frame *f)
     case MC_OP_INCR:
     case MC_OP_DECR: mc_binary_arith(r, f); break;
     case MC_OP_DELETE: mc_binary_delete(r, f); break;
-    case MC_OP_FLUSH: mc_binary_flush(r, f); break;
+    case MC_OP_FLUSH: mc_submit_flush(r, mc_ttl_from_exptime(mc_extras_u32(f, 0))); break;
     case MC_OP_LOGIN: mc_binary_login(r, f); break;
     case MC_OP_VERSION: mc_binary_respond(r, MC_STATUS_OK, MC_WORD(MC_VERSION)); break;
     case MC_OP_MECHANISMS: mc_binary_respond(r, MC_STATUS_OK, MC_WORD("PLAIN")); break;
@@ -265,6 +258,13 @@ static enum mc_status mc_binary_check(const struct mc_request *r, const struct m
                                                                               : MC_STATUS_OK;
 }
 
+static bool mc_binary_must_wait(struct mc_request *r, const struct mc_frame *f)
+{
+    /* Only the text form has leases, and a set need not wait for earlier ones. */
+    return f->opcode->has_key && f->opcode->operation <= MC_OP_DELETE &&
+           (f->opcode->mode != 'S' || f->cas != 0) && mc_must_wait(r, MC_AFTER_STORES, f->key);
+}
+
 int64_t mc_binary_parse(struct mc_request *r, struct loom_slice input)
 {
     struct mc_header header;
@@ -288,20 +288,28 @@ int64_t mc_binary_parse(struct mc_request *r, struct loom_slice input)
     f.value.len = body_len - f.extras.len - f.key.len;
     enum mc_status status = mc_binary_check(r, &f);
 
-    if (status != MC_STATUS_OK) {
+    if (status != MC_STATUS_OK && status != MC_STATUS_TOO_LARGE) {
         mc_binary_refuse(r, status);
         r->connection->skip_bytes = body_len;
         if (status == MC_STATUS_INVALID || status == MC_STATUS_NO_LOGIN) return MC_CLOSE;
         return sizeof header;
     }
-    if (input.len - sizeof header < body_len) {
-        r->host->missing_bytes = sizeof header + body_len - input.len;
+    size_t bytes = sizeof header + body_len - (status == MC_STATUS_TOO_LARGE ? f.value.len : 0);
+
+    if (input.len < bytes) {
+        r->host->missing_bytes = bytes - input.len;
         return 0;
     }
     f.key.data = f.extras.data + f.extras.len;
     f.value.data = f.key.data + f.key.len;
-    mc_binary_dispatch(r, &f);
-    return f.opcode->operation == MC_OP_QUIT ? MC_CLOSE : (int64_t)(sizeof header + body_len);
+    if (mc_binary_must_wait(r, &f)) return 0;
+    if (status == MC_STATUS_TOO_LARGE) {
+        mc_submit_too_large(r, f.key);
+        r->connection->skip_bytes = f.value.len;
+    } else {
+        mc_binary_dispatch(r, &f);
+    }
+    return f.opcode->operation == MC_OP_QUIT ? MC_CLOSE : (int64_t)bytes;
 }
 
 /* ---- responses ------------------------------------------------------------------------------- */
@@ -339,6 +347,11 @@ void mc_binary_render_stat(const struct mc_note *note, struct loom_slice name,
     mc_binary_write(note, MC_STATUS_OK, 0, NULL, name, value, out);
 }
 
+static struct loom_slice mc_binary_key_of(const struct mc_note *note)
+{
+    return loom_slice_of(note->text, note->bits & MC_WITH_KEY ? note->key_len : 0);
+}
+
 static void mc_binary_render_failure(const struct mc_note *note, const struct mc_reply *reply,
                                      struct loom_writer *out)
 {
@@ -346,9 +359,9 @@ static void mc_binary_render_failure(const struct mc_note *note, const struct mc
         [MC_NOT_FOUND] = MC_STATUS_NOT_FOUND, [MC_NOT_STORED] = MC_STATUS_NOT_STORED,
         [MC_EXISTS] = MC_STATUS_EXISTS,       [MC_NOT_NUMERIC] = MC_STATUS_NOT_NUMERIC,
         [MC_NO_MEMORY] = MC_STATUS_NO_MEMORY, [MC_NO_LOGIN] = MC_STATUS_NO_LOGIN,
-        [MC_FAILED] = MC_STATUS_INTERNAL};
+        [MC_TOO_LARGE] = MC_STATUS_TOO_LARGE, [MC_FAILED] = MC_STATUS_INTERNAL};
     const uint32_t invalid_flags = UINT32_MAX;
-    struct loom_slice key = loom_slice_of(note->text, note->key_len);
+    struct loom_slice key = mc_binary_key_of(note);
     enum mc_status status = statuses[reply->outcome];
     char mode = opcodes[note->opcode].mode;
 
@@ -390,5 +403,5 @@ void mc_binary_render(const struct mc_note *note, const struct mc_reply *reply,
         value = MC_WORD("Authenticated");
     }
     mc_binary_write(note, MC_STATUS_OK, cas, note->action <= MC_DO_TOUCH ? &reply->flags : NULL,
-                    text, value, out);
+                    mc_binary_key_of(note), value, out);
 }

@@ -17,6 +17,7 @@
 #define MC_DIGITS_MAX 20u
 #define MC_WORDS_MAX 20u /* A line with this many words is too long, unless it is a retrieval. */
 #define MC_CLOSE (-1)    /* The result of a parser that closes the connection. */
+#define MC_KEY_SET_WORDS 16u
 #define MC_BAD_FORMAT "CLIENT_ERROR bad command line format"
 
 #define MC_WORD(literal) ((struct loom_slice){"" literal, sizeof(literal) - 1})
@@ -42,10 +43,15 @@ enum mc_action {
     MC_DO_DECR,
     MC_DO_DELETE,
     MC_DO_FLUSH,
+    MC_DO_CONFIGURE,
     MC_DO_LOGIN,
+    MC_DO_REFUSE, /* The note has the outcome of a refused item. Its old value may be deleted. */
+    MC_DO_IGNORE, /* The command has no response. */
+    MC_DO_INSPECT,
+    MC_DO_SCAN,  /* One page of a list of keys. */
+    MC_DO_LIST,  /* One key of that list, or its end if the note has MC_LAST. */
     MC_DO_COUNT, /* The DBSIZE that precedes MC_DO_STATS. */
     MC_DO_STATS,
-    MC_DO_SETTINGS,
     MC_N_ACTIONS
 };
 
@@ -53,9 +59,11 @@ enum mc_note_bit {
     MC_QUIET = 1,      /* noreply, the flag q, or a quiet opcode. */
     MC_WITH_VALUE = 2, /* The response includes the data. */
     MC_WITH_CAS = 4,
-    MC_WITH_KEY = 8, /* A binary response includes the key. */
-    MC_BASE64 = 16,  /* The key of a meta command is encoded. */
-    MC_LAST = 32     /* The note ends a retrieval of the text form. */
+    MC_WITH_KEY = 8,   /* A binary response includes the key. */
+    MC_BASE64 = 16,    /* The key of a meta command is encoded. */
+    MC_LAST = 32,      /* The note ends a retrieval of the text form. */
+    MC_REMOVES = 64,   /* If the item is refused for its size or for memory, the old one must go. */
+    MC_MAY_LEASE = 128 /* The read becomes a write if it finds a stale item without a lease. */
 };
 
 /* Only the used part of `text` is submitted. It holds the key, and then bytes that depend on the
@@ -63,13 +71,22 @@ enum mc_note_bit {
 struct mc_note {
     uint8_t form, action, bits, key_len;
     uint8_t opcode; /* The binary opcode, or the second letter of a meta command. */
-    uint8_t status; /* The status of a prepared binary response. */
+    /* The status of a prepared binary response, the outcome for MC_DO_REFUSE, the group for
+     * MC_DO_STATS, the format of a list of keys, or the earlier attempts of an mg. */
+    uint8_t status;
     uint16_t text_len;
     union {
         uint32_t opaque;     /* In the binary form. */
         uint32_t data_bytes; /* In `ms`, which returns this size if it has not stored the item. */
+        uint32_t n_keys_max; /* In the first page of a list. 0 means no limit. */
     };
     char text[MC_KEY_MAX_BYTES + 102];
+};
+
+/* This is a Bloom filter of keys, with one bit for each key. */
+struct mc_key_set {
+    uint64_t words[MC_KEY_SET_WORDS];
+    bool is_used;
 };
 
 struct mc_connection {
@@ -81,11 +98,15 @@ struct mc_connection {
     int64_t retrieval_ttl_s;
     uint64_t skip_bytes;
     uint32_t n_logins; /* The logins that have been submitted, but not yet rendered. */
+    /* The keys of unrendered requests with MC_REMOVES and MC_MAY_LEASE (see follow_ups.c). */
+    struct mc_key_set storing, leasing;
 
     /* These fields belong to the renderers. */
-    uint32_t stripe; /* The connection's part of the statistics. */
-    bool has_failed; /* An error has ended the current response, which has further notes. */
-    int64_t n_keys;  /* The result of MC_DO_COUNT. */
+    uint32_t stripe;      /* The connection's part of the statistics. */
+    bool has_failed;      /* An error has ended the current response, which has further notes. */
+    int64_t n_keys;       /* The result of MC_DO_COUNT. */
+    uint64_t n_keys_left; /* The number of keys that the current list may still have. */
+    struct mc_key_set removed; /* The keys that follow-ups have deleted since the last parse(). */
 
     /* The first error of a series of quiet retrievals, which waits for the end of that series. */
     struct {
@@ -142,6 +163,16 @@ static inline void mc_command(struct mc_request *r, struct loom_slice name, stru
     mc_arg(r, key);
 }
 
+/* An initializer would also clear the large buffers of the request. */
+static inline void mc_request_init(struct mc_request *r, const struct mc_settings *settings,
+                                   struct mc_connection *connection, struct loom_requests *host)
+{
+    r->settings = settings;
+    r->connection = connection;
+    r->host = host;
+    r->argc = 0;
+}
+
 /* mc_submit() submits the command, if there is one, with the note. The note stays as it is. */
 static inline void mc_submit(struct mc_request *r)
 {
@@ -168,6 +199,11 @@ void mc_option_ttl(struct mc_request *r, struct loom_slice name, int64_t ttl_s);
 bool mc_command_store(struct mc_request *r, char mode, bool needs_store, struct loom_slice key,
                       struct loom_slice data, uint32_t flags, int64_t ttl_s);
 
+/* mc_submit_too_large() refuses an item with the note that the caller has begun. With MC_REMOVES,
+ * it deletes the key. */
+void mc_submit_too_large(struct mc_request *r, struct loom_slice key);
+/* mc_submit_flush() submits flush_all with the note that the caller has begun. */
+void mc_submit_flush(struct mc_request *r, int64_t delay_s);
 void mc_submit_login(struct mc_request *r, struct loom_slice user, struct loom_slice password);
 
 /* mc_ttl_from_exptime() converts an expiry time of memcached, which above 30 days is a Unix time,
@@ -176,6 +212,7 @@ int64_t mc_ttl_from_exptime(int64_t exptime);
 
 /* These functions parse a whole word. They return false if it is malformed or out of range. */
 bool mc_word_to_number(struct loom_slice word, uint64_t max, uint64_t *ret);
+bool mc_word_to_flags(struct loom_slice word, uint64_t *ret);
 bool mc_word_to_ttl(struct loom_slice word, int64_t *ret_s);
 
 /* mc_put_number() writes up to MC_DIGITS_MAX digits. It returns their end, as mc_put() does. */
@@ -196,6 +233,7 @@ enum mc_outcome {
     MC_NOT_STORED,
     MC_EXISTS,
     MC_NOT_NUMERIC,
+    MC_TOO_LARGE,
     MC_NO_MEMORY,
     MC_NO_LOGIN,
     MC_FAILED,
@@ -211,7 +249,12 @@ struct mc_reply {
     struct loom_slice state; /* Up to three bytes. */
     uint64_t size;           /* The length of the data, or the result of DBSIZE. */
     int64_t ttl_s;
+    bool was_hit;
+    uint64_t idle_s;
 };
+
+#define MC_BEGINS(slice, literal)                                                                  \
+    ((slice).len >= sizeof(literal) - 1 && memcmp((slice).data, literal, sizeof(literal) - 1) == 0)
 
 void mc_reply_read(const struct loom_response *response, const struct mc_note *note,
                    struct mc_reply *ret);
@@ -220,6 +263,24 @@ static inline void mc_write(struct loom_writer *out, struct loom_slice text)
 {
     out->write(out, text.data, text.len);
 }
+
+/* ---- follow-ups (follow_ups.c) --------------------------------------------------------------- */
+
+/* These bits name the unrendered requests that a request for the same key may not overtake. */
+enum mc_order { MC_AFTER_STORES = 1, MC_AFTER_LEASES = 2, MC_AFTER_ALL = 3 };
+
+/* mc_follow_ups_reset() begins each call of parse(). */
+void mc_follow_ups_reset(struct mc_request *r);
+/* mc_must_wait() returns true if the parser must leave the request in the input. A key without data
+ * stands for all keys. */
+bool mc_must_wait(struct mc_request *r, enum mc_order order, struct loom_slice key);
+/* mc_key_set_add() adds a key, or all keys if it has no data. */
+void mc_key_set_add(struct mc_key_set *set, struct loom_slice key);
+
+/* mc_follow_up() returns true if it has submitted a follow-up that responds instead of this note.
+ * For MC_DO_REFUSE, it turns *reply into the error that the client gets. */
+bool mc_follow_up(struct mc_request *r, const struct loom_response *response,
+                  struct mc_reply *reply);
 
 /* ---- the forms ------------------------------------------------------------------------------- */
 
@@ -234,15 +295,24 @@ struct mc_line {
 int64_t mc_text_parse(struct mc_request *r, struct loom_slice input);
 int64_t mc_binary_parse(struct mc_request *r, struct loom_slice input);
 
-/* The next two functions return the bytes that they have consumed of line->rest, or MC_WAIT. */
+/* The next three functions return the bytes that they have consumed of line->rest, or MC_WAIT. */
 #define MC_WAIT (-2)
 int64_t mc_meta_parse(struct mc_request *r, const struct mc_line *line);
 
-/* mc_text_data() finds the data block of data_bytes bytes after a line, and stores it in *ret. If
- * `error` is not NULL, or the block is not acceptable, it responds with an error, has the block
- * skipped, and sets ret->data to NULL. */
-int64_t mc_text_data(struct mc_request *r, const struct mc_line *line, uint64_t data_bytes,
-                     const char *error, unsigned bits, struct loom_slice *ret);
+/* mc_text_data() finds the data block of data_bytes bytes for `key` after a line, and stores it in
+ * *ret. If `error` is not NULL, or the block is not acceptable, it responds with an error, has the
+ * block skipped, and sets ret->data to NULL. */
+int64_t mc_text_data(struct mc_request *r, const struct mc_line *line, struct loom_slice key,
+                     uint64_t data_bytes, const char *error, unsigned bits, struct loom_slice *ret);
+
+/* mc_keys_parse() parses me, lru_crawler and "stats cachedump". */
+int64_t mc_keys_parse(struct mc_request *r, const struct mc_line *line);
+/* mc_keys_render() renders MC_DO_INSPECT, MC_DO_SCAN and MC_DO_LIST. */
+void mc_keys_render(struct mc_request *r, const struct loom_response *response,
+                    const struct mc_reply *reply);
+
+/* mc_base64_decode() replaces *text with its decoded bytes, which it stores in `buffer`. */
+bool mc_base64_decode(struct loom_slice *text, char *buffer);
 
 /* mc_text_respond() submits a prepared line instead of a command, and returns 0. With MC_QUIET in
  * `bits`, it does nothing. */

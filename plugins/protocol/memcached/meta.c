@@ -25,8 +25,7 @@ static int mc_base64_digit(char c)
     return c == '+' ? 62 : c == '/' ? 63 : -1;
 }
 
-/* mc_base64_decode() replaces *text with its decoded bytes, which it stores in `buffer`. */
-static bool mc_base64_decode(struct loom_slice *text, char *buffer)
+bool mc_base64_decode(struct loom_slice *text, char *buffer)
 {
     size_t n_digits = text->len, len = 0;
     uint32_t bits = 0;
@@ -55,7 +54,7 @@ static const char *mc_meta_token(struct mc_meta *m, char letter, struct loom_sli
     case 'N': return mc_word_to_ttl(token, &m->create_s) ? NULL : BAD_TOKEN;
     case 'R': return mc_word_to_ttl(token, &m->recache_s) ? NULL : BAD_TOKEN;
     case 'C': return mc_word_to_number(token, UINT64_MAX, &m->cas) ? NULL : BAD_TOKEN;
-    case 'F': return mc_word_to_number(token, UINT32_MAX, &m->flags) ? NULL : MC_BAD_FORMAT;
+    case 'F': return mc_word_to_flags(token, &m->flags) ? NULL : MC_BAD_FORMAT;
     case 'E':
         return mc_word_to_number(token, UINT64_MAX, &m->new_cas) && m->new_cas != 0 ? NULL
                                                                                     : BAD_TOKEN;
@@ -115,16 +114,18 @@ static const char *mc_meta_flags(const struct mc_line *line, size_t first, char 
 /* mc_meta_submit() submits the command. The note lists, in their order, the flags that the response
  * repeats: k, O and the letters in `returned`. The tokens of O and C end with a space. */
 static int64_t mc_meta_submit(struct mc_request *r, const struct mc_line *line,
-                              const struct mc_meta *m, enum mc_action action, uint64_t returned)
+                              const struct mc_meta *m, enum mc_action action, unsigned bits,
+                              uint64_t returned)
 {
     char digits[MC_DIGITS_MAX];
 
     mc_note_begin(r, MC_FORM_META, action,
-                  (m->given & FLAG('q') ? MC_QUIET : 0) | (m->given & FLAG('b') ? MC_BASE64 : 0) |
+                  bits | (m->given & FLAG('q') ? MC_QUIET : 0) |
+                      (m->given & FLAG('b') ? MC_BASE64 : 0) |
                       (m->given & returned & FLAG('v') ? MC_WITH_VALUE : 0));
     r->note.opcode = (uint8_t)line->words[0].data[1];
     r->note.data_bytes = (uint32_t)m->data_bytes;
-    if (m->given & FLAG('k')) mc_note_add_key(r, line->words[1]);
+    if (bits != 0 || (m->given & FLAG('k'))) mc_note_add_key(r, line->words[1]);
     /* The condition of mg comes first, because it selects the response code. */
     if (m->given & returned & FLAG('C')) {
         mc_note_add(r, MC_WORD("C"));
@@ -161,14 +162,10 @@ static void mc_meta_add_times(struct mc_request *r, const struct mc_meta *m, boo
 static int64_t mc_meta_get(struct mc_request *r, const struct mc_line *line,
                            const struct mc_meta *m)
 {
-    bool has_value = m->given & FLAG('v');
+    bool has_value = m->given & FLAG('v'), writes = m->given & (FLAG('N') | FLAG('R') | FLAG('T'));
 
-    /* meta-memcache-py sends h and l with every read, but does not need their values. The response
-     * omits them, because the node does not record the last read of an item. */
-    if (m->given & FLAG('u'))
-        return mc_text_respond(r, 0, "CLIENT_ERROR the flag u is not supported");
-    /* Only a client that shows an intent to write can win a lease. Other reads stay read-only. */
-    if (m->given & (FLAG('N') | FLAG('R') | FLAG('T') | FLAG('c'))) {
+    if (mc_must_wait(r, writes ? MC_AFTER_ALL : MC_AFTER_STORES, m->key)) return MC_WAIT;
+    if (writes) {
         mc_command(r, MC_WORD("MC.TOUCH"), m->key);
         mc_arg(r, MC_WORD("LEASE"));
         if (!has_value) mc_arg(r, MC_WORD("NOVALUE"));
@@ -176,9 +173,14 @@ static int64_t mc_meta_get(struct mc_request *r, const struct mc_line *line,
     } else {
         mc_command(r, MC_WORD("MC.GET"), m->key);
         mc_arg(r, has_value ? MC_WORD("FULL") : MC_WORD("NOVALUE"));
+        mc_key_set_add(&r->connection->leasing, m->key);
     }
+    if (m->given & FLAG('u')) mc_arg(r, MC_WORD("NOTOUCH"));
+    if (m->given & (FLAG('h') | FLAG('l'))) mc_arg(r, MC_WORD("USAGE"));
     return mc_meta_submit(r, line, m, m->given & FLAG('T') ? MC_DO_TOUCH : MC_DO_GET,
-                          FLAG('v') | FLAG('c') | FLAG('f') | FLAG('s') | FLAG('t') | FLAG('C'));
+                          writes ? 0 : MC_MAY_LEASE,
+                          FLAG('v') | FLAG('c') | FLAG('f') | FLAG('h') | FLAG('l') | FLAG('s') |
+                              FLAG('t') | FLAG('C'));
 }
 
 static int64_t mc_meta_set(struct mc_request *r, const struct mc_line *line, char *key_buffer)
@@ -196,10 +198,15 @@ static int64_t mc_meta_set(struct mc_request *r, const struct mc_line *line, cha
     if (error == NULL && !joins && mode != 'S' && mode != 'E' && mode != 'R')
         error = "CLIENT_ERROR invalid mode for ms M token";
     if (mc_must_log_in(r)) error = "CLIENT_ERROR unauthenticated";
-    int64_t consumed = mc_text_data(r, line, data_bytes, error, 0, &data);
     bool compares = joins ? m.cas != 0 : mode != 'E' && (m.given & FLAG('C'));
 
+    if (mc_must_wait(r, mode == 'S' && !compares ? MC_AFTER_LEASES : MC_AFTER_ALL, m.key))
+        return MC_WAIT;
+    /* Unlike the other forms, memcached's ms removes the old item in every mode. */
+    int64_t consumed = mc_text_data(r, line, m.key, data_bytes, error, MC_REMOVES, &data);
+
     if (data.data == NULL) return consumed;
+    mc_key_set_add(&r->connection->storing, m.key);
     m.data_bytes = data_bytes;
     if (mc_command_store(r, mode, compares || (m.given & (FLAG('E') | FLAG('s'))), m.key, data,
                          (uint32_t)m.flags, m.ttl_s) &&
@@ -209,7 +216,7 @@ static int64_t mc_meta_set(struct mc_request *r, const struct mc_line *line, cha
     if (compares && (m.given & FLAG('I'))) mc_arg(r, MC_WORD("STALE"));
     if (joins && (m.given & FLAG('N'))) mc_option_ttl(r, MC_WORD("CREATE"), m.create_s);
     if (m.new_cas != 0) mc_option_number(r, MC_WORD("NEWCAS"), m.new_cas);
-    mc_meta_submit(r, line, &m, compares && !joins ? MC_DO_CAS : MC_DO_STORE,
+    mc_meta_submit(r, line, &m, compares && !joins ? MC_DO_CAS : MC_DO_STORE, MC_REMOVES,
                    FLAG('c') | FLAG('s'));
     return consumed;
 }
@@ -229,7 +236,7 @@ static int64_t mc_meta_delete(struct mc_request *r, const struct mc_line *line,
     if (keeps_item && (m->given & (FLAG('T') | FLAG('x'))))
         mc_option_ttl(r, MC_WORD("TTL"), m->ttl_s);
     if (keeps_item && m->new_cas != 0) mc_option_number(r, MC_WORD("NEWCAS"), m->new_cas);
-    return mc_meta_submit(r, line, m, MC_DO_DELETE, 0);
+    return mc_meta_submit(r, line, m, MC_DO_DELETE, 0, 0);
 }
 
 static int64_t mc_meta_arith(struct mc_request *r, const struct mc_line *line,
@@ -245,7 +252,7 @@ static int64_t mc_meta_arith(struct mc_request *r, const struct mc_line *line,
     if (m->cas != 0) mc_option_number(r, MC_WORD("CAS"), m->cas);
     if (m->initial != 0) mc_option_number(r, MC_WORD("INITIAL"), m->initial);
     mc_meta_add_times(r, m, false);
-    return mc_meta_submit(r, line, m, decrements ? MC_DO_DECR : MC_DO_INCR,
+    return mc_meta_submit(r, line, m, decrements ? MC_DO_DECR : MC_DO_INCR, 0,
                           FLAG('v') | FLAG('c') | FLAG('t'));
 }
 
@@ -262,6 +269,7 @@ int64_t mc_meta_parse(struct mc_request *r, const struct mc_line *line)
 
     if (error != NULL) return mc_text_respond(r, 0, error);
     if (command == 'g') return mc_meta_get(r, line, &m);
+    if (mc_must_wait(r, MC_AFTER_ALL, m.key)) return MC_WAIT;
     return command == 'd' ? mc_meta_delete(r, line, &m) : mc_meta_arith(r, line, &m);
 }
 
@@ -287,6 +295,8 @@ static char *mc_meta_put_flags(char *to, const char *flag, const struct mc_note 
             break;
         case 'c': to = mc_put(to, reply->cas); break;
         case 'f': to = mc_put_number(to, reply->flags); break;
+        case 'h': *to++ = reply->was_hit ? '1' : '0'; break;
+        case 'l': to = mc_put_number(to, reply->idle_s); break;
         case 's':
             to = mc_put_number(to, reply->outcome == MC_DONE ? reply->size : note->data_bytes);
             break;
@@ -306,7 +316,7 @@ void mc_meta_render(const struct mc_note *note, const struct mc_reply *reply,
                     struct loom_writer *out)
 {
     static const char codes[][3] = {"HD", "NF", "NS", "EX"};
-    char head[sizeof note->text + 6 * MC_DIGITS_MAX], *to = head;
+    char head[sizeof note->text + 7 * MC_DIGITS_MAX], *to = head;
     const char *flag = note->text + note->key_len;
     bool is_get = note->opcode == 'g';
     bool has_value = reply->outcome == MC_DONE && (note->bits & MC_WITH_VALUE);

@@ -4,16 +4,6 @@
 
 #define BINARY_FIRST_BYTE 0x80
 
-/* An initializer would also clear the large buffers of the request. */
-static void mc_request_init(struct mc_request *r, const struct mc_settings *settings,
-                            struct mc_connection *connection, struct loom_requests *host)
-{
-    r->settings = settings;
-    r->connection = connection;
-    r->host = host;
-    r->argc = 0;
-}
-
 static int64_t mc_plugin_parse(const void *self, void *state, struct loom_slice input,
                                struct loom_requests *requests)
 {
@@ -32,7 +22,12 @@ static int64_t mc_plugin_parse(const void *self, void *state, struct loom_slice 
         connection->stripe = mc_stats_stripe();
     }
     mc_request_init(&r, self, connection, requests);
-    return connection->form == MC_FORM_TEXT ? mc_text_parse(&r, input) : mc_binary_parse(&r, input);
+    mc_follow_ups_reset(&r);
+    int64_t n =
+        connection->form == MC_FORM_TEXT ? mc_text_parse(&r, input) : mc_binary_parse(&r, input);
+
+    if (n != 0) requests->waits = false; /* A multi-get waits only when the next call begins. */
+    return n;
 }
 
 /* mc_plugin_render_stats() handles the replies for `stats`. It returns false for an error that the
@@ -87,13 +82,29 @@ static bool mc_plugin_hold_error(struct mc_connection *connection,
     return replaces;
 }
 
+/* mc_plugin_is_unreported() returns true for a failure that noreply would hide, although the client
+ * then relies on a write that has not happened. Removing the old item makes a refusal harmless. */
+static bool mc_plugin_is_unreported(const struct mc_note *note, const struct mc_reply *reply)
+{
+    if (note->form != MC_FORM_TEXT || !(note->bits & MC_QUIET) || reply->outcome < MC_TOO_LARGE)
+        return false;
+    return note->action != MC_DO_REFUSE || !(note->bits & MC_REMOVES) ||
+           reply->outcome != note->status;
+}
+
 static void mc_plugin_render(const void *self, void *state, const struct loom_response *response)
 {
     const struct mc_note *note = (const void *)response->note.data;
     struct mc_connection *connection = state;
     struct mc_reply reply;
+    struct mc_request r;
 
+    if (note->action == MC_DO_IGNORE) return;
+    mc_request_init(&r, self, connection, response->follow_ups);
     mc_reply_read(response, note, &reply);
+    if ((note->bits >= MC_REMOVES || note->action == MC_DO_REFUSE) &&
+        mc_follow_up(&r, response, &reply))
+        return;
     mc_stats_count(connection->stripe, note->action, reply.outcome);
     if (note->action == MC_DO_LOGIN) connection->n_logins--;
     if ((reply.outcome >= MC_NOT_NUMERIC || connection->held.outcome != MC_DONE) &&
@@ -102,7 +113,10 @@ static void mc_plugin_render(const void *self, void *state, const struct loom_re
     if (note->action >= MC_DO_COUNT &&
         mc_plugin_render_stats(self, connection, note, &reply, response->out))
         return;
-    if (note->form == MC_FORM_TEXT) mc_text_render(connection, note, &reply, response->out);
+    if (mc_plugin_is_unreported(note, &reply)) response->disconnect(response, reply.data);
+    else if (note->action >= MC_DO_INSPECT && note->action <= MC_DO_LIST)
+        mc_keys_render(&r, response, &reply);
+    else if (note->form == MC_FORM_TEXT) mc_text_render(connection, note, &reply, response->out);
     else if (note->form == MC_FORM_META) mc_meta_render(note, &reply, response->out);
     else mc_binary_render(note, &reply, response->out);
 }

@@ -37,14 +37,25 @@ int64_t mc_ttl_from_exptime(int64_t exptime)
     return ttl_s > 0 ? ttl_s : -1;
 }
 
+/* A client with noreply would not see a refusal. As in memcached, the next two functions therefore
+ * accept any number of 64 bits. */
+bool mc_word_to_flags(struct loom_slice word, uint64_t *ret)
+{
+    bool is_valid = mc_word_to_number(word, UINT64_MAX, ret);
+
+    *ret &= UINT32_MAX;
+    return is_valid;
+}
+
 bool mc_word_to_ttl(struct loom_slice word, int64_t *ret_s)
 {
     bool is_negative = word.len > 1 && word.data[0] == '-' && word.data[1] != '+';
     uint64_t n;
 
     if (!mc_word_to_number(loom_slice_of(word.data + is_negative, word.len - is_negative),
-                           EXPTIME_MAX_S, &n))
+                           INT64_MAX, &n))
         return false;
+    if (n > EXPTIME_MAX_S) n = EXPTIME_MAX_S;
     *ret_s = mc_ttl_from_exptime(is_negative ? -(int64_t)n : (int64_t)n);
     return true;
 }
@@ -90,6 +101,27 @@ bool mc_command_store(struct mc_request *r, char mode, bool needs_store, struct 
         mc_option_number(r, MC_WORD("MAXLEN"), r->settings->max_item_bytes);
     }
     return is_plain;
+}
+
+void mc_submit_too_large(struct mc_request *r, struct loom_slice key)
+{
+    r->note.action = MC_DO_REFUSE;
+    r->note.status = MC_TOO_LARGE;
+    if (r->note.bits & MC_REMOVES) mc_command(r, MC_WORD("MC.DELETE"), key);
+    mc_submit(r);
+}
+
+void mc_submit_flush(struct mc_request *r, int64_t delay_s)
+{
+    /* As in memcached, each flush_all replaces a delayed one. A user who may not delay a flush may
+     * still flush at once. */
+    r->note.action = delay_s > 0 ? MC_DO_FLUSH : MC_DO_IGNORE;
+    mc_option_number(r, MC_WORD("LOOM.FLUSHLATER"), delay_s > 0 ? (uint64_t)delay_s : 0);
+    mc_submit(r);
+    if (delay_s > 0) return;
+    r->note.action = MC_DO_FLUSH;
+    mc_arg(r, MC_WORD("FLUSHDB"));
+    mc_submit(r);
 }
 
 void mc_submit_login(struct mc_request *r, struct loom_slice user, struct loom_slice password)

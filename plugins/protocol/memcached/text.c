@@ -10,7 +10,7 @@
 int64_t mc_text_respond(struct mc_request *r, unsigned bits, const char *text)
 {
     if (bits & MC_QUIET) return 0;
-    mc_note_begin(r, MC_FORM_TEXT, MC_DO_NOTHING, bits);
+    mc_note_begin(r, MC_FORM_TEXT, MC_DO_NOTHING, bits & MC_LAST);
     mc_note_add(r, loom_slice_of(text, strlen(text)));
     mc_note_add(r, MC_WORD("\r\n"));
     r->argc = 0;
@@ -59,6 +59,8 @@ static inline void mc_text_submit_key(struct mc_request *r, struct loom_slice ke
 static int64_t mc_text_parse_keys(struct mc_request *r, struct loom_slice input)
 {
     const char *at = input.data, *end = at + input.len;
+    enum mc_order order =
+        r->connection->retrieval_action == MC_DO_TOUCH ? MC_AFTER_ALL : MC_AFTER_STORES;
 
     for (unsigned n = 0; n < LOOM_PROTOCOL_SUBMITS_MAX; n++) {
         while (at < end && *at == ' ') at++;
@@ -79,6 +81,7 @@ static int64_t mc_text_parse_keys(struct mc_request *r, struct loom_slice input)
             r->connection->skips_line = true;
             return at + len - input.data;
         }
+        if (len > 0 && mc_must_wait(r, order, loom_slice_of(at, len))) break;
         if (len == 0) mc_text_respond(r, MC_LAST, "END");
         else mc_text_submit_key(r, loom_slice_of(at, len), newline != NULL ? MC_LAST : 0);
         at = stop + 1;
@@ -116,15 +119,16 @@ static inline const char *mc_text_begin_retrieval(struct mc_request *r, struct l
 
 /* ---- storage commands ------------------------------------------------------------------------ */
 
-int64_t mc_text_data(struct mc_request *r, const struct mc_line *line, uint64_t data_bytes,
-                     const char *error, unsigned bits, struct loom_slice *ret)
+int64_t mc_text_data(struct mc_request *r, const struct mc_line *line, struct loom_slice key,
+                     uint64_t data_bytes, const char *error, unsigned bits, struct loom_slice *ret)
 {
     ret->data = NULL;
-    if (error == NULL && data_bytes > r->settings->max_item_bytes)
-        error = "SERVER_ERROR object too large for cache";
-    if (error != NULL) {
+    if (error != NULL || data_bytes > r->settings->max_item_bytes) {
         r->connection->skip_bytes = data_bytes + 2;
-        return mc_text_respond(r, bits, error);
+        if (error != NULL) return mc_text_respond(r, bits, error);
+        mc_note_begin(r, MC_FORM_TEXT, MC_DO_REFUSE, bits);
+        mc_submit_too_large(r, key);
+        return 0;
     }
     if (line->rest.len < data_bytes + 2) {
         r->host->missing_bytes = data_bytes + 2 - line->rest.len;
@@ -173,15 +177,19 @@ static int64_t mc_text_store(struct mc_request *r, const struct mc_line *line, c
         return mc_text_respond(r, bits, MC_BAD_FORMAT);
     if (logs_in) {
         bits = 0; /* Otherwise a client without a password would never see an error. */
-        if (mode != 'S' || has_cas || data_bytes > MC_LOGIN_MAX_BYTES)
+        if (mode != 'S' || has_cas || data_bytes > MC_LOGIN_MAX_BYTES ||
+            data_bytes > r->settings->max_item_bytes)
             error = "CLIENT_ERROR unauthenticated";
-    } else if (words[1].len > MC_KEY_MAX_BYTES ||
-               !mc_word_to_number(words[2], UINT32_MAX, &flags) ||
+    } else if (words[1].len > MC_KEY_MAX_BYTES || !mc_word_to_flags(words[2], &flags) ||
                !mc_word_to_ttl(words[3], &ttl_s) ||
                (has_cas && !mc_word_to_number(words[5], UINT64_MAX, &cas))) {
         error = MC_BAD_FORMAT;
+    } else if (mode == 'S' && !has_cas) {
+        bits |= MC_REMOVES;
     }
-    int64_t consumed = mc_text_data(r, line, data_bytes, error, bits, &data);
+    if (mc_must_wait(r, bits & MC_REMOVES ? MC_AFTER_LEASES : MC_AFTER_ALL, words[1]))
+        return MC_WAIT;
+    int64_t consumed = mc_text_data(r, line, words[1], data_bytes, error, bits, &data);
 
     if (data.data == NULL) return consumed;
     if (logs_in) {
@@ -190,7 +198,12 @@ static int64_t mc_text_store(struct mc_request *r, const struct mc_line *line, c
     }
     mc_command_store(r, mode, has_cas, words[1], data, (uint32_t)flags, ttl_s);
     if (has_cas) mc_option_number(r, MC_WORD("CAS"), cas);
-    mc_text_submit(r, has_cas ? MC_DO_CAS : MC_DO_STORE, bits);
+    mc_note_begin(r, MC_FORM_TEXT, has_cas ? MC_DO_CAS : MC_DO_STORE, bits);
+    if (bits & MC_REMOVES) {
+        mc_note_add_key(r, words[1]);
+        mc_key_set_add(&r->connection->storing, words[1]);
+    }
+    mc_submit(r);
     return consumed;
 }
 
@@ -206,6 +219,7 @@ static int64_t mc_text_update(struct mc_request *r, const struct mc_line *line,
 
     if (line->n_words != 3 && line->n_words != 4) return mc_text_respond(r, 0, "ERROR");
     if (line->words[1].len > MC_KEY_MAX_BYTES) return mc_text_respond(r, bits, MC_BAD_FORMAT);
+    if (mc_must_wait(r, MC_AFTER_ALL, line->words[1])) return MC_WAIT;
     if (action == MC_DO_TOUCH) {
         if (!mc_word_to_ttl(line->words[2], &ttl_s)) return mc_text_respond(r, bits, BAD_EXPTIME);
         mc_command(r, MC_WORD("MC.TOUCH"), line->words[1]);
@@ -230,6 +244,7 @@ static int64_t mc_text_delete(struct mc_request *r, const struct mc_line *line)
     if (n_times > 1 || (n_times == 1 && !MC_IS(line->words[2], "0")))
         return mc_text_respond(r, bits, MC_BAD_FORMAT ".  Usage: delete <key> [noreply]");
     if (line->words[1].len > MC_KEY_MAX_BYTES) return mc_text_respond(r, bits, MC_BAD_FORMAT);
+    if (mc_must_wait(r, MC_AFTER_ALL, line->words[1])) return MC_WAIT;
     mc_command(r, MC_WORD("MC.DELETE"), line->words[1]);
     return mc_text_submit(r, MC_DO_DELETE, bits);
 }
@@ -242,10 +257,25 @@ static int64_t mc_text_flush(struct mc_request *r, const struct mc_line *line)
     if (line->n_words > 3) return mc_text_respond(r, 0, "ERROR");
     if (line->n_words > 1u + (bits != 0) && !mc_word_to_ttl(line->words[1], &delay_s))
         return mc_text_respond(r, bits, BAD_EXPTIME);
-    if (delay_s > 0)
-        return mc_text_respond(r, bits, "CLIENT_ERROR flush_all with a delay is not supported");
-    mc_arg(r, MC_WORD("FLUSHDB"));
-    return mc_text_submit(r, MC_DO_FLUSH, bits);
+    if (mc_must_wait(r, MC_AFTER_LEASES, (struct loom_slice){})) return MC_WAIT;
+    mc_note_begin(r, MC_FORM_TEXT, MC_DO_FLUSH, bits);
+    mc_submit_flush(r, delay_s);
+    return 0;
+}
+
+static int64_t mc_text_memlimit(struct mc_request *r, const struct mc_line *line)
+{
+    unsigned bits = mc_text_noreply(line);
+    uint64_t mib;
+
+    if (line->n_words < 2 || line->n_words > 3 ||
+        !mc_word_to_number(line->words[1], UINT32_MAX, &mib))
+        return mc_text_respond(r, bits, "ERROR");
+    if (mib < 8)
+        return mc_text_respond(r, bits, "MEMLIMIT_TOO_SMALL cannot set maxbytes to less than 8m");
+    mc_command(r, MC_WORD("CONFIG"), MC_WORD("SET"));
+    mc_option_number(r, MC_WORD("maxmemory"), mib << 20);
+    return mc_text_submit(r, MC_DO_CONFIGURE, bits);
 }
 
 static int64_t mc_text_verbosity(struct mc_request *r, const struct mc_line *line)
@@ -264,6 +294,9 @@ static int64_t mc_text_dispatch(struct mc_request *r, const struct mc_line *line
     struct loom_slice name = line->words[0], last = line->words[line->n_words - 1];
 
     if (MC_IS(name, "set")) return mc_text_store(r, line, 'S', false);
+    if (MC_IS(name, "me") || MC_IS(name, "lru_crawler") ||
+        (MC_IS(name, "stats") && line->n_words > 1 && MC_IS(line->words[1], "cachedump")))
+        return mc_keys_parse(r, line);
     if (name.len == 2 && name.data[0] == 'm') return mc_meta_parse(r, line);
     if (MC_IS(name, "add")) return mc_text_store(r, line, 'E', false);
     if (MC_IS(name, "cas")) return mc_text_store(r, line, 'S', true);
@@ -276,6 +309,8 @@ static int64_t mc_text_dispatch(struct mc_request *r, const struct mc_line *line
     if (MC_IS(name, "touch")) return mc_text_update(r, line, MC_DO_TOUCH);
     if (MC_IS(name, "flush_all")) return mc_text_flush(r, line);
     if (MC_IS(name, "verbosity")) return mc_text_verbosity(r, line);
+    if (MC_IS(name, "cache_memlimit")) return mc_text_memlimit(r, line);
+    if (MC_IS(name, "shutdown")) return mc_text_respond(r, 0, "ERROR: shutdown not enabled");
     if (MC_IS(name, "version")) return mc_text_respond(r, 0, "VERSION " MC_VERSION);
     if (MC_IS(name, "stats")) {
         mc_note_begin(r, MC_FORM_TEXT, MC_DO_NOTHING, 0);
@@ -338,6 +373,8 @@ void mc_text_render_error(const struct mc_note *note, const struct mc_reply *rep
 {
     if (reply->outcome == MC_NOT_NUMERIC) {
         mc_write(out, MC_WORD("CLIENT_ERROR cannot increment or decrement non-numeric value"));
+    } else if (reply->outcome == MC_TOO_LARGE) {
+        mc_write(out, MC_WORD("SERVER_ERROR object too large for cache"));
     } else if (reply->outcome == MC_NO_MEMORY) {
         mc_write(out, MC_WORD("SERVER_ERROR out of memory storing object"));
     } else if (reply->outcome == MC_NO_LOGIN) {
@@ -389,14 +426,15 @@ static struct loom_slice mc_text_result(enum mc_action action, enum mc_outcome o
     if (outcome == MC_EXISTS) return MC_WORD("EXISTS\r\n");
     if (action == MC_DO_TOUCH) return MC_WORD("TOUCHED\r\n");
     if (action == MC_DO_DELETE) return MC_WORD("DELETED\r\n");
-    return action == MC_DO_FLUSH ? MC_WORD("OK\r\n") : MC_WORD("STORED\r\n");
+    return action >= MC_DO_FLUSH && action <= MC_DO_CONFIGURE ? MC_WORD("OK\r\n")
+                                                              : MC_WORD("STORED\r\n");
 }
 
 void mc_text_render(struct mc_connection *connection, const struct mc_note *note,
                     const struct mc_reply *reply, struct loom_writer *out)
 {
-    /* As in memcached, noreply also drops errors. The client would take one for the response to its
-     * next request. */
+    /* As in memcached, noreply also drops the errors that reach this function. The client would
+     * take one for the response to its next request. */
     if (note->bits & MC_QUIET) return;
     /* The error of MC_DO_COUNT has only just set has_failed, and must still be written. */
     if (connection->has_failed && note->action != MC_DO_COUNT) {

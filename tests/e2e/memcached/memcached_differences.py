@@ -15,12 +15,12 @@ DIFFERENCES = {}
 # The comparison draws no request that would show these differences.
 NOT_DRAWN = [
     "The limit counts only the data, without the key and the header.",
-    "Flags beyond 32 bits are refused instead of truncated, and expiry times may lie beyond 2038.",
+    "Expiry times may lie beyond 2038.",
     "A negative number is never a counter.",
     "The key is returned in the encoding of the request.",
     "The counters of commands cover the memcached clients of this node",
-    "A response omits `h` and `l`",
-    "`flush_all` with a delay; the flag `u` of `mg`; `me`;",
+    "`h` and `l` are approximate",
+    "A delay is refused with persistence",
     "`version` returns 1.6.18. The newer meta flags also work",
 ]
 
@@ -47,13 +47,16 @@ def change_line(responses, pattern, replacement):
     return n > 0
 
 
-@difference("A refused storage command keeps the old value")
+@difference("Any other server error closes the connection")
 def oversized_item(step):
-    """memcached deletes the old item, but bad input changes nothing in LoomCache."""
-    return len(step.request.forms[0]) > 2**20
+    """memcached hides that it has refused the item, and keeps the old one."""
+    words = step.request.words
+    if len(step.request.forms[0]) > 2**20 and len(words) > 5 and words[0] != b"set" and words[-1] == b"noreply":
+        step.responses[:] = [None]
+    return False
 
 
-@difference("its data are never taken for a command")
+@difference("The data of a refused storage command are never taken for a command.")
 def data_of_a_malformed_line(step):
     """memcached executes the data, which would let the value of an invalid key inject a command."""
     words, lines = step.request.words, [getattr(one, "line", None) for one in step.responses]
@@ -77,20 +80,6 @@ def long_opaque(step):
 def length_of_a_number(step):
     """memcached pads a shorter number and forgets the state of a longer one, unless another client is reading it."""
     return step.after.endswith(b" ") or 0 < len(step.before) != len(step.after)
-
-
-@difference("Any other `mg` is read-only, and with `v` it misses a stale item that has no lease.")
-def lease_for_a_read(step):
-    """Otherwise every mg would be a write, and no replica could answer it."""
-    words = step.request.words
-    if words[:1] != [b"mg"] or any(word[:1] in b"NRTc" for word in words[2:]) \
-            or not change_line(step.responses, rb" W$", b""):
-        return False
-    if step.responses[0].data is not None:
-        kept = [word for word in step.responses[0].line.split(b" ")[2:] if word[:1] in b"kOb"]
-        is_quiet = any(word[:1] == b"q" for word in words[2:])
-        step.responses[:1] = [] if is_quiet else [Text(b" ".join([b"EN", *kept]), None)]
-    return True
 
 
 @difference("`t` is 0 for an item that the same request expires")

@@ -102,7 +102,7 @@ class Generator:
         name = self.one_of("mg", "mg", "mg", "ms", "ms", "md", "ma")
         cas, ttl, create = b"C" + CAS, f"T{self.expiry()}", f"N{self.expiry()}"
         often, rarely = {
-            "mg": ([*"cfstv"], [ttl, create, f"R{self.one_of(30, 50_000, 2_000_000)}"]),
+            "mg": ([*"cfstv"], [ttl, create, "u", f"R{self.one_of(30, 50_000, 2_000_000)}"]),
             "ms": (["c", f"F{self.flags()}", ttl], [cas, "I", "M" + self.rng.choice("EAPRS")]),
             "md": (["I"], [cas, ttl]),
             "ma": ([*"ctv", f"D{self.delta()}", "M" + self.rng.choice("I+D-")], [cas, ttl, create, f"J{self.delta()}"]),

@@ -2,14 +2,15 @@
 import concurrent.futures
 import contextlib
 import itertools
+import re
 import threading
 
 import pytest
 
-from kit.durable import NO_SYNC, Durable, save
+from kit.durable import NO_SYNC, Durable, ask_all, save
 from kit.loomctl import tool
-from kit.memcached import DATABASE, PORT, ServerError, connect, leader_of, packet, section
-from kit.modes import cache_mode, in_memory, on, replicated, sharded
+from kit.memcached import DATABASE, PORT, ServerError, connect, leader_of, packet, responses_at, section
+from kit.modes import cache_mode, in_memory, on, replicated, sharded, with_a_wal
 from kit.tier import BACKENDS, on_disk
 from kit.until import until
 from kit.wire import Closed
@@ -97,11 +98,15 @@ def test_no_quorum_is_an_error_and_not_a_miss(scene):
         cluster.kill(i)
     node = cluster.nodes[survivor]
     for request in ("get a", "gets a b", "gat 9 a", "mg a v", "mg a v q", "mg a N9", "md a q", "ma a q", "incr a 1",
-                    "touch a 9", "delete a", "add a 0 0 1\r\n1", "ms a 1 q\r\n1", "flush_all"):
+                    "touch a 9", "delete a", "add a 0 0 1\r\n1", "ms a 1 q\r\n1", "flush_all",
+                    "lru_crawler metadump all"):
         with connect(node) as connection:
             connection.send(request.encode() + b"\r\nmn\r\n")
             lines = list(iter(connection.line, b"MN"))
             assert len(lines) == 1 and lines[0].startswith(b"SERVER_ERROR "), (request, lines)
+    with connect(node) as connection:
+        connection.send(b"set a 0 0 1 noreply\r\n1\r\nmn\r\n")
+        assert connection.is_closed()
     with connect(node) as connection:
         for name in "get", "getkq", "deleteq":
             connection.send(packet(name, b"a", opaque=1) + packet("noop", opaque=2))
@@ -139,6 +144,33 @@ def test_one_client_wins_a_lease(start_all):
                 assert (data, is_stale) == (old, value == b"fresh")
                 assert winner.request(f"ms {key} 5 C{cas} T1000", value).line == b"HD"
                 assert {one.request(f"mg {key} N1000 R30 v") for one in connections[:3]} == {(b"VA 5", value)}
+
+
+@on(in_memory, with_a_wal, long=(replicated, sharded, cache_mode), **PORT, **NO_SYNC)
+def test_a_plain_mg_writes_only_to_take_a_lease(start_all):
+    nodes, keys = start_all(), range(20)
+
+    def n_writes():
+        return sum(int(calls) for node in nodes
+                   for calls in re.findall(rb"cmdstat_mc.touch:calls=(\d+)", node.wire().ask("INFO", "commandstats")))
+    reads = "".join(f"mg {key} c v k q\r\n" for key in keys).encode()
+    port = nodes[0].memcached_port
+    assert responses_at(port, "".join(f"ms {key} 3 q\r\nold\r\n" for key in keys).encode() + reads).count(b"VA") == 20
+    assert n_writes() == 0
+    # Each response keeps its position, and no later request of the pipeline overtakes the lease.
+    lines = responses_at(port, b"".join(b"md %d I q\r\n" % key for key in keys[::2]) + reads + b"mg 0\r\n" +
+                         b"md 1 I q\r\nmg 1 v\r\nms 1 3\r\nnew\r\nmg 1 v\r\n").splitlines()
+    assert [line.split()[3:] for line in lines[:40:2]] == [[b"k%d" % key, b"X", b"W"][:3 - key % 2 * 2] for key in keys]
+    assert lines[40:] == [b"HD Z X", b"VA 3 X W", b"old", b"HD", b"VA 3", b"new"]
+    before = n_writes()
+    assert responses_at(port, reads).count(b" Z X") == 10 and n_writes() == before > 0
+
+
+def test_a_user_who_may_only_read_gets_a_stale_item_without_its_lease(scene):
+    node = scene.node(**section(), protocol_DOT_memcached__user="app", users__app="on nopass %R~* +@memcached")
+    with node.wire() as wire:
+        ask_all(wire, [("SELECT", DATABASE), ("MC.SET", "k", "v", 0, 0), ("MC.INVALIDATE", "k", "STALE")])
+    assert responses_at(node.memcached_port, b"mg k v\r\n") == b"VA 1 X\r\nv\r\n"
 
 
 # ---- restarts ----

@@ -65,6 +65,26 @@ def test_responses_keep_the_order_of_requests(scene, start_node):
         assert wire.line() == b"GET|$1"
 
 
+@pytest.mark.parametrize("start_node", [in_memory, with_log, pytest.param(in_cluster, marks=pytest.mark.slow)])
+def test_follow_ups_take_the_position_of_their_request(scene, start_node):
+    node, large = start_node(scene, port := free_port()), "v" * 100_000
+    counts, got = [f".>count|:{n}" for n in range(1, 1001)], [".>get", f"GET|${large}", ".end"]
+    with Wire(port) as wire:
+        assert ask(wire, f"SET large {large}") == ["SET|+OK"]
+        wire.send(b".>get\nGET large\n.>get\nPING\n.>count\n.wait\n" + b"GET n\n" * 30_000 + b".>get\n.close\n")
+        assert wire.file.read().decode().splitlines() == \
+            [*got, got[1], *got, "PING|+PONG", ".>count", *counts, ".wait", *["GET|$1000"] * 30_000, *got, ".close"]
+    with Wire(port) as wire:
+        wire.send(b"PING\n.>disconnect\nPING\n.>get\n")
+        assert wire.file.read() == b"PING|+PONG\r\n.>disconnect\r\n"
+    node.wait_log("protocol lines cannot report an error: the reason")
+    for line in ".>many", ".>monitor", ".!wait":
+        with Wire(port) as wire:
+            wire.send(f"{line}\n".encode())
+            assert wire.file.read() in (f"{line}\r\n".encode(), b"")
+    assert node.metrics()['loomcache_plugin_faults_total{kind="protocol",plugin="lines"}'] == 3
+
+
 def test_each_section_has_its_database_and_options(scene):
     first, second = free_port(), free_port()
     variables = {"OTHER_SEPARATOR": ",", "OTHER_PORT": second, "OTHER_PLUGIN": "lines", "OTHER_DATABASE": 4,
@@ -80,6 +100,7 @@ def test_each_section_has_its_database_and_options(scene):
 @pytest.mark.parametrize("options, words", [
     ({"protocol_DOT_lines__database": None}, "[protocol.lines]: the key database is missing"),
     ({"protocol_DOT_lines__port": None}, "[protocol.lines]: the key port is missing"),
+    ({"protocol_DOT_lines__port": 0}, "[protocol.lines]: no client could connect"),
     ({"protocol_DOT_lines__port": 7654}, "port conflict: server.port is also 7654"),
     (section(7001, "other", plugin="lines"), "port conflict: protocol.other.port is also 7001"),
     (section(7002, "other"), "[protocol.other] needs the key plugin"),

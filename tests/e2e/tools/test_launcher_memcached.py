@@ -16,6 +16,7 @@ from kit import launcher, where
 from kit.node import Node
 from kit.scene import free_port
 from kit.until import until
+from kit.wire import Wire
 
 PORT, ITEM_MAX = "protocol.memcached.port", "protocol.memcached.max_item_size"
 SET, STORED = b"set k 0 0 1\r\nv\r\n", b"STORED\r\n"
@@ -80,28 +81,44 @@ def test_options(scene):
 def test_refusals(scene):
     scene.file("empty", "\n"), scene.file("bad", "a:b\nsecret\n")
     for line, message in {
-            "-U 11211": "UDP is not supported", "-s socket": "no Unix socket", "-Z": "[tls]", "-e file": "warm restart",
+            "-U 11211": "UDP is not supported", "-s socket -a 8": "invalid socket_mode", "-Z": "[tls]", "-e file": "warm restart",
             "-S": "MEMCACHED_SASL_PWDB", "-Y absent": "cannot open absent", "-Y empty": "at least one line",
             "-Y bad": "bad:2: expected USER:PASSWORD", "-B binary": "-B", "-m": "needs a value",
             "-o ssl_key=secret": "-o ssl_key: unsupported", "-o modern,ext_path=f:1G": "-o ext_path",
             "-m 1g": "-m: invalid", "-m 0": "-m: invalid",
             "'-m 64 -S'": "-m: invalid", "-q": "-q: unknown", "--sasl": "--sasl: unknown", "-p 70000": "-p: ",
-            "-p 0": "-p: ", "-I 9999m": "-I: ", "-l 127.0.0.1:1,127.0.0.2": "different ports", "-l ''": "-l: "}.items():
+            "-p 0": "no client could connect", "-I 9999m": "-I: ", "-l 127.0.0.1:1,127.0.0.2": "different ports", "-l ''": "-l: "}.items():
         done = run(scene, line)
         assert done.returncode == 1 and message in done.stderr and "secret" not in done.stderr, (line, done.stderr)
 
 
 def test_the_node_is_a_cache_with_one_port(scene):
-    node = start(scene, "-l 127.0.0.1 -m 8 -I 200k -F")
+    node = start(scene, "-l 127.0.0.1 -m 8 -I 200k -F -X")
     item = b"set %d 0 0 100000\r\n" + b"x" * 100000 + b"\r\n"
     assert exchange(node.port, b"".join(item % i for i in range(120))) == STORED * 120
     assert exchange(node.port, b"get 0\r\n") == b"END\r\n"
     assert b"too large" in exchange(node.port, b"set k 0 0 300000\r\n" + bytes(300000) + b"\r\n")
     assert b"_ERROR" in exchange(node.port, b"flush_all\r\n") and b"VALUE" in exchange(node.port, b"get 119\r\n")
+    assert b"NOPERM" in exchange(node.port, b"lru_crawler metadump all\r\n")
+    assert b"NOPERM" in exchange(node.port, b"flush_all 1\r\n")
     assert exchange(node.port, b"version\r\n").decode().split()[1] == run(scene, "-V").stdout.split()[1]
     assert listening_ports(node.process.pid) == {node.port}
     node.stop()
     assert {path.stem for path in scene.directory.iterdir()} == {"out", "err"}
+
+
+def test_a_unix_socket_replaces_the_port(scene):
+    path = scene.directory / "socket"
+    for line, mode in ("", 0o700), ("-a 0770", 0o770):
+        node = start(scene, f"-s {path} {line}", LOOMCACHE_SERVER_ADMIN_SOCKET=str(scene.directory / "admin"),
+                     LOOMCACHE_SERVER_ADMIN_SOCKET_ONLY="true")
+        assert path.stat().st_mode & 0o777 == mode and listening_ports(node.process.pid) == set()
+        with Wire(path) as wire, Wire(scene.directory / "admin") as admin:
+            wire.send(SET + b"cache_memlimit 9\r\n")  # The socket has none of the privileges of the admin socket.
+            assert wire.line() == b"STORED" and b"only on server.admin_socket" in wire.line()
+            assert admin.ask("DBSIZE") == 1
+        node.stop()
+        assert not path.exists()
 
 
 def test_sessions_outlive_large_pages(scene):

@@ -12,12 +12,13 @@
 static struct fixture f;
 static struct memcached_kit kit;
 static char last_command[256];
-static const char *server_reply; /* The reply to AUTH, INFO and any command for the key "bad". */
+static const char *server_reply; /* The reply to AUTH, INFO, LOOM.FLUSHLATER and any command for the key "bad". */
 
 static size_t answer(struct memcached_kit *self, uint32_t argc, const struct loom_slice *argv,
                      struct loom_reply_item *items)
 {
-    bool is_prepared = slice_is(argv[0], "auth") || slice_is(argv[0], "info") || (argc > 1 && slice_is(argv[1], "bad"));
+    bool is_prepared = slice_is(argv[0], "auth") || slice_is(argv[0], "info") || slice_is(argv[0], "loom.flushlater") ||
+                       (argc > 1 && slice_is(argv[1], "bad"));
     struct loom_slice reply = slice_of_text(is_prepared ? server_reply : fixture_run(&f, argc, argv, NULL));
     size_t n = 0;
 
@@ -88,8 +89,8 @@ Test(memcached_protocol, classic_commands)
     expect_text("ms a 1 E7\r\nx\r\ngets a\r\ncas a 0 0 1 6\r\ny\r\ncas a 0 0 1 7\r\ny\r\nincr a 1\r\n",
                 "HD\r\nVALUE a 0 1 7\r\nx\r\nEND\r\nEXISTS\r\nSTORED\r\n"
                 "CLIENT_ERROR cannot increment or decrement non-numeric value\r\n");
-    expect_text("flush_all 1\r\ntouch a 0\r\nflush_all 0\r\ndelete a 0\r\n\r\nget\r\nGET a\r\nstats reset\r\n",
-                "CLIENT_ERROR flush_all with a delay is not supported\r\nTOUCHED\r\nOK\r\nNOT_FOUND\r\n"
+    expect_text("touch a 0\r\nflush_all 0\r\ndelete a 0\r\n\r\nget\r\nGET a\r\nstats conns\r\n",
+                "TOUCHED\r\nOK\r\nNOT_FOUND\r\n"
                 "ERROR\r\nERROR\r\nERROR\r\nERROR\r\n");
     expect_text("POST / HTTP/1.1\r\nset a 0 0 1\r\nx\r\n", "");
     cr_expect(kit.is_closed);
@@ -112,12 +113,12 @@ Test(memcached_protocol, absolute_times_follow_the_system_clock)
 Test(memcached_protocol, refused_data_are_skipped_and_change_nothing)
 {
     expect_text("set a 5 0 1\r\n1\r\n", "STORED\r\n");
-    expect_text(repeated("set a 0 0 110000\r\n", "flush_all\r\n", 10000, "\r\n"),
+    expect_text(repeated("set b 0 0 110000\r\n", "flush_all\r\n", 10000, "\r\n"),
                 "SERVER_ERROR object too large for cache\r\n");
-    expect_text(repeated("ms a 1025 q\r\n", "x", 1025, "\r\n"), "SERVER_ERROR object too large for cache\r\n");
+    expect_text(repeated("ms b 1025 q\r\n", "x", 1025, "\r\n"), "SERVER_ERROR object too large for cache\r\n");
     expect_text(repeated("append a 0 0 1024\r\n", "x", 1024, "\r\n"), "NOT_STORED\r\n");
     expect_text(repeated("set ", "k", 251, " 0 0 9\r\nflush_all\r\n"), BAD_FORMAT);
-    expect_text("set a 4294967296 0 9\r\nflush_all\r\nms a 9 !\r\nflush_all\r\nset a 0 0 1\r\nxyz",
+    expect_text("set a -1 0 9\r\nflush_all\r\nms a 9 !\r\nflush_all\r\nset a 0 0 1\r\nxyz",
                 BAD_FORMAT "CLIENT_ERROR invalid flag\r\nCLIENT_ERROR bad data chunk\r\n");
     expect_text("get a\r\n", VALUE_A "END\r\n");
     expect_text(repeated("delete ", "k", 9000, ""), "CLIENT_ERROR line too long\r\n");
@@ -141,10 +142,15 @@ Test(memcached_protocol, a_multi_get_has_any_length_and_one_end)
 
 Test(memcached_protocol, an_error_is_never_a_miss_or_a_success)
 {
-    expect_text("set bad 0 0 0\r\n\r\ndelete bad\r\nmg bad q\r\nmd bad q\r\ntouch bad 1 noreply\r\nstats\r\nmn\r\n",
+    expect_text("set bad 0 0 0\r\n\r\ndelete bad\r\nmg bad q\r\nmd bad q\r\nstats\r\nmn\r\n",
                 DOWN DOWN DOWN DOWN DOWN "MN\r\n");
+    expect_text("touch bad 1 noreply\r\nmn\r\n", "");
+    cr_expect(kit.is_closed);
+    connect_client();
     server_reply = OOM;
-    expect_text("ms bad 0 q\r\n\r\n", "SERVER_ERROR out of memory storing object\r\n");
+    expect_text("ms bad 0 q\r\n\r\n", "SERVER_ERROR OOM command not allowed when used memory > 'maxmemory'.\r\n");
+    cr_expect_str_eq(last_command, "MC.DELETE|bad|"); /* The old item is still there, so this error is no refusal. */
+    expect_text("add bad 0 0 0\r\n\r\n", "SERVER_ERROR out of memory storing object\r\n");
     server_reply = OK;
     expect_text("get bad\r\n",
                 "SERVER_ERROR unexpected reply: the two memcached plugins must have the same version\r\n");
@@ -156,20 +162,18 @@ Test(memcached_protocol, meta_commands)
                 "EN Ox ka\r\nVA 0 t-1 c2 W\r\n\r\nHD t30 Z\r\n");
     expect_text("ms YQ== 2 b k C2 E3 F9 T60 s c\r\n10\r\nmg a f v C3\r\nmg a v C2\r\n",
                 "HD kYQ== b s2 c3\r\nHD f9\r\nVA 2\r\n10\r\n");
-    expect_text("md a I E4 q\r\nmg a t\r\n", "HD t60 X\r\n");
+    expect_text("md a I E4 q\r\nmg YQ== b t\r\nmg a c\r\n", "HD t60 X W\r\nHD c4 Z X\r\n");
     cr_expect_str_eq(last_command, "MC.GET|a|NOVALUE|");
-    expect_text("mg a c\r\nmg a c\r\nms a 1 C1 c\r\nx\r\nms a 1 T9\r\n5\r\n",
-                "HD c4 X W\r\nHD c4 Z X\r\nEX c0\r\nHD\r\n");
+    expect_text("ms a 1 C1 c\r\nx\r\nms a 1 T9\r\n5\r\n", "EX c0\r\nHD\r\n");
     cr_expect_str_eq(last_command, "MC.SET|a|5|0|9|");
     expect_text(
         "ma a MD D2 C0 T5 t v\r\nma b Oo\r\nma b N0 J7 v\r\nmd b x\r\nms c 1 MP N4\r\nx\r\nmg b s\r\nmg c t\r\n",
         "VA 1 t5\r\n3\r\nNF Oo\r\nVA 1\r\n7\r\nHD\r\nHD\r\nHD s0\r\nHD t4\r\n");
-    expect_text("mg c f v t l h\r\n", "VA 1 f0 t4\r\nx\r\n");
-    cr_expect_str_eq(last_command, "MC.GET|c|FULL|");
-    expect_text("md c I\r\nmg c f v k\r\nmg c v q\r\nmg c R1\r\nmg c v\r\n",
-                "HD\r\nEN kc\r\nHD X W\r\nVA 1 Z X\r\nx\r\n");
-    expect_text("mg a u\r\nmg a v v\r\nmg a= b\r\nmd a Tx\r\nms a 0 E0\r\n\r\nme a\r\n",
-                "CLIENT_ERROR the flag u is not supported\r\nCLIENT_ERROR duplicate flag\r\n"
+    expect_text("mg c f v t l u\r\n", "VA 1 f0 t4 l0\r\nx\r\n");
+    cr_expect_str_eq(last_command, "MC.GET|c|FULL|NOTOUCH|USAGE|");
+    expect_text("md c I\r\nmg c R1\r\nmg c v\r\n", "HD\r\nHD X W\r\nVA 1 Z X\r\nx\r\n");
+    expect_text("mg a v v\r\nmg a= b\r\nmd a Tx\r\nms a 0 E0\r\n\r\nmz a\r\n",
+                "CLIENT_ERROR duplicate flag\r\n"
                 "CLIENT_ERROR error decoding key\r\nCLIENT_ERROR invalid or duplicate flag\r\n"
                 "CLIENT_ERROR bad token in command line format\r\nERROR\r\n");
 }
@@ -191,7 +195,7 @@ Test(memcached_protocol, the_text_login)
 
 Test(memcached_protocol, statistics)
 {
-    expect_text("set a 5 0 1\r\n1\r\nget a b c\r\nstats slabs\r\n", "STORED\r\n" VALUE_A "END\r\nEND\r\n");
+    expect_text("set a 5 0 1\r\n1\r\nget a b c\r\n", "STORED\r\n" VALUE_A "END\r\n");
     server_reply = BULK("40", "maxmemory_human:1K\r\nmaxmemory:1024\r\nx:\r\n");
     memcached_kit_send(&kit, "stats\r\n", 7, 7);
     kit.writer.write(&kit.writer, "", 1);
@@ -233,7 +237,8 @@ Test(memcached_protocol, binary_frames)
     expect_frame(0x05, 20, 1, BODY("\0\0\0\0\0\0\0\2initial.\xff\xff\xff\xffk"), "00 0 0 .......*");
     expect_frame(0x0e, 0, 1, slice_of_text(repeated("k", "x", 1025, "")), "03 0 0 Too large.");
     expect_frame(0x77, 0, 1, BODY("kbody"), "81 0 0 Unknown command");
-    expect_frame(0x08, 4, 0, BODY("\0\0\0\1"), "04 0 0 A flush with a delay is not supported");
+    expect_frame(0x08, 4, 0, BODY("\0\0\0\1"), "84 0 0 CLUSTERDOWN no leader");
+    cr_expect_str_eq(last_command, "LOOM.FLUSHLATER|1|");
     expect_frame(0x23, 4, 1, BODY("\0\0\0\5k"), "00 4 1 FLAGk42");
     expect_frame(0x09, 0, 3, BODY("bad"), "84 0 0 CLUSTERDOWN no leader");
     expect_frame(0x0d, 0, 3, BODY("bad"), "84 4 3 ....badCLUSTERDOWN no leader");

@@ -1,0 +1,123 @@
+/* This file submits the second command of a request whose first reply calls for one:
+ *
+ * - If an item does not fit in memory, its old value is deleted.
+ * - If a read-only mg finds a stale item without a lease, it is repeated as a write that takes it.
+ *
+ * Such a follow-up runs after the requests that have been parsed meanwhile. A request therefore
+ * waits for an unrendered one with the same key, if it could notice the changed order. A plain set
+ * does not wait for another, which keeps pipelines full. If a follow-up deletes its item, it counts
+ * as refused too. */
+#include "memcached.h"
+
+static inline uint32_t mc_key_bit(struct loom_slice key)
+{
+    uint64_t hash = key.len, word = 0;
+    size_t i = 0;
+
+    for (; i + sizeof word < key.len; i += sizeof word) {
+        memcpy(&word, key.data + i, sizeof word);
+        hash = (hash ^ word ^ hash >> 32) * 0x9e3779b97f4a7c15u;
+    }
+    for (; i < key.len; i++) word = word << 8 | (uint8_t)key.data[i];
+    hash = (hash ^ word ^ hash >> 32) * 0x9e3779b97f4a7c15u;
+    return (uint32_t)(hash >> 48) / (65536 / (64 * MC_KEY_SET_WORDS));
+}
+
+void mc_key_set_add(struct mc_key_set *set, struct loom_slice key)
+{
+    uint32_t bit = mc_key_bit(key);
+
+    set->words[bit / 64] |= 1ull << bit % 64;
+    if (key.data == NULL) memset(set->words, 0xff, sizeof set->words);
+    set->is_used = true;
+}
+
+static inline bool mc_key_set_has(const struct mc_key_set *set, struct loom_slice key)
+{
+    if (!set->is_used || key.data == NULL) return set->is_used;
+    uint32_t bit = mc_key_bit(key);
+
+    return set->words[bit / 64] >> bit % 64 & 1;
+}
+
+void mc_follow_ups_reset(struct mc_request *r)
+{
+    struct mc_connection *c = r->connection;
+
+    if (r->host->has_unrendered) return;
+    if (c->storing.is_used) c->storing = (struct mc_key_set){};
+    if (c->leasing.is_used) c->leasing = (struct mc_key_set){};
+    if (c->removed.is_used) c->removed = (struct mc_key_set){};
+}
+
+bool mc_must_wait(struct mc_request *r, enum mc_order order, struct loom_slice key)
+{
+    const struct mc_connection *c = r->connection;
+
+    return r->host->waits = ((order & MC_AFTER_STORES) && mc_key_set_has(&c->storing, key)) ||
+                            ((order & MC_AFTER_LEASES) && mc_key_set_has(&c->leasing, key));
+}
+
+/* mc_follow_up_refusal() handles the reply to the deletion. If that has failed, its error stands. */
+static void mc_follow_up_refusal(struct mc_request *r, const struct mc_note *note,
+                                 struct loom_slice key, struct mc_reply *reply)
+{
+    if (note->status == MC_NO_MEMORY) mc_key_set_add(&r->connection->removed, key);
+    if (reply->outcome == MC_NO_MEMORY) reply->outcome = MC_FAILED;
+    if (reply->outcome != MC_DONE) return;
+    reply->outcome = note->status;
+    reply->data = MC_WORD("object too large for cache");
+}
+
+/* mc_follow_up_removal() builds the deletion after an item was refused, or was stored just before
+ * such a deletion. */
+static void mc_follow_up_removal(struct mc_request *r, const struct loom_response *response,
+                                 struct loom_slice key, const struct mc_reply *reply)
+{
+    if (reply->outcome != MC_NO_MEMORY &&
+        (reply->outcome != MC_DONE || !mc_key_set_has(&r->connection->removed, key)))
+        return;
+    memcpy(&r->note, response->note.data, response->note.len);
+    r->note.action = MC_DO_REFUSE;
+    r->note.status = MC_NO_MEMORY;
+    mc_command(r, MC_WORD("MC.DELETE"), key);
+}
+
+/* mc_follow_up_lease() builds the next attempt of an mg, whose note counts the attempts. If the
+ * user may not take the lease, a third attempt reads the stale item without it. */
+static void mc_follow_up_lease(struct mc_request *r, const struct loom_response *response,
+                               struct loom_slice key, const struct mc_reply *reply)
+{
+    const struct mc_note *note = (const void *)response->note.data;
+
+    if (note->status == 0 && reply->outcome == MC_DONE && MC_IS(reply->state, "X")) {
+        mc_command(r, MC_WORD("MC.TOUCH"), key);
+        mc_arg(r, MC_WORD("LEASE"));
+    } else if (note->status == 1 && reply->outcome == MC_FAILED &&
+               MC_BEGINS(reply->data, "NOPERM ")) {
+        mc_command(r, MC_WORD("MC.GET"), key);
+    } else {
+        return;
+    }
+    memcpy(&r->note, note, response->note.len);
+    r->note.status++;
+    if (!(note->bits & MC_WITH_VALUE)) mc_arg(r, MC_WORD("NOVALUE"));
+    mc_arg(r, MC_WORD("NOTOUCH")); /* The first attempt has counted the access. */
+    mc_arg(r, MC_WORD("USAGE"));
+}
+
+bool mc_follow_up(struct mc_request *r, const struct loom_response *response,
+                  struct mc_reply *reply)
+{
+    const struct mc_note *note = (const void *)response->note.data;
+    struct loom_slice key = loom_slice_of(note->text, note->key_len);
+    char buffer[MC_KEY_MAX_BYTES];
+
+    if (note->bits & MC_BASE64) mc_base64_decode(&key, buffer);
+    if (note->action == MC_DO_REFUSE) mc_follow_up_refusal(r, note, key, reply);
+    else if (note->bits & MC_REMOVES) mc_follow_up_removal(r, response, key, reply);
+    else mc_follow_up_lease(r, response, key, reply);
+    if (r->argc == 0) return false;
+    mc_submit(r);
+    return true;
+}
