@@ -88,11 +88,15 @@ FROM runtime AS memcached
 LABEL org.opencontainers.image.title="LoomCache" \
       org.opencontainers.image.description="LoomCache, which starts like memcached" \
       org.opencontainers.image.licenses="Apache-2.0"
-# Services write their SASL files to the home directory. For bash, see the target redis.
-RUN groupadd --gid 11211 memcache && \
+# Services write their SASL files to the home directory. For bash, see the target redis. Health
+# checks need nc.
+RUN apt-get update && apt-get install -y --no-install-recommends netcat-openbsd && \
+    rm -rf /var/lib/apt/lists/* && \
+    groupadd --gid 11211 memcache && \
     useradd --uid 11211 --gid 11211 --create-home --shell /usr/sbin/nologin memcache && \
     ln -s loomcache-launcher /usr/local/bin/memcached && ln -sf bash /bin/sh
 COPY --from=build /stage/files/ /
+COPY deploy/docker/memcached-nc /usr/local/bin/nc
 COPY deploy/docker/memcached-entrypoint /usr/local/bin/docker-entrypoint.sh
 USER 11211:11211
 EXPOSE 11211
