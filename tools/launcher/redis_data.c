@@ -20,7 +20,6 @@
 
 #define PART_DIR REDIS_DATA_DIR ".part"
 #define REPLACED_DIR REDIS_DATA_DIR ".replaced"
-#define HEAD_BYTES 256 /* The auxiliary fields that name the author of an RDB file come first. */
 
 /* ---- finding the files ----------------------------------------------------------------------- */
 
@@ -70,23 +69,13 @@ static struct text list_files(const struct redis_config *config)
     return list;
 }
 
-static bool head_contains(const char *name, const char *text)
-{
-    int fd = open(name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    char head[HEAD_BYTES];
-    ssize_t n = fd >= 0 ? read(fd, head, sizeof head) : 0;
-
-    if (fd >= 0) close(fd);
-    return n > 0 && memmem(head, (size_t)n, text, strlen(text)) != NULL;
-}
-
 /* Valkey also runs under the name redis-server, and one image replaces both servers. */
 const char *redis_find_format(const struct redis_config *config)
 {
     const struct text list = list_files(config);
     bool is_valkey = strcmp(launcher_name, "valkey-server") == 0;
 
-    REDIS_FILES_EACH (name, &list) is_valkey |= head_contains(name, "\xfa\nvalkey-ver");
+    REDIS_FILES_EACH (name, &list) is_valkey |= redis_files_head_has(name, "\xfa\nvalkey-ver");
     return is_valkey ? "valkey" : "redis";
 }
 
@@ -99,6 +88,7 @@ static const char *make_record(const struct redis_config *config, const char *so
     struct error error;
 
     text_add(&record, "source %s\n", find_source(config) != NULL ? find_source(config) : source);
+    text_add(&record, "name %s\n", config->dbfilename);
     REDIS_FILES_EACH (name, &list)
         if (redis_files_add_original(&record, name, &error) != 0) launcher_fail("%s", error.text);
     return launcher_string(&record);
@@ -132,17 +122,20 @@ static enum redis_file_kind classify_file(const char *record, const char *name)
 static void check_same_server(const struct redis_config *config, const struct text *list,
                               struct loom_slice record)
 {
-    if (!slice_take(&record, "source ")) return;
-    struct loom_slice line = slice_cut(&record, '\n');
-    const char *own = launcher_format("%.*s", (int)line.len, line.data);
+    while (record.len > 0) {
+        struct loom_slice line = slice_cut(&record, '\n');
 
-    REDIS_FILES_EACH (name, list)
-        if (strcmp(name, own) == 0) return;
-    if (path_exists(own))
-        launcher_fail("cannot start: %s belongs to %s, which this configuration does not name. If "
-                      "that file belongs to another server, give each server its own dir. "
-                      "Otherwise move the file out of %s",
-                      redis_path(config, REDIS_DATA_DIR), own, config->dir);
+        if (!slice_take(&line, "source ") && !slice_take(&line, "name ")) continue;
+        const char *own = launcher_format("%.*s", (int)line.len, line.data);
+        bool is_named = false;
+
+        REDIS_FILES_EACH (name, list) is_named |= strcmp(name, own) == 0;
+        if (!is_named && path_exists(own))
+            launcher_fail("cannot start: %s belongs to %s, which this configuration does not name. "
+                          "If that file belongs to another server, give each server its own dir. "
+                          "Otherwise move the file out of %s",
+                          redis_path(config, REDIS_DATA_DIR), own, config->dir);
+    }
 }
 
 static bool is_part_of(const char *source, const char *name)
@@ -159,6 +152,7 @@ static const char *find_newer_source(const struct redis_config *config)
     const struct text list = list_files(config);
     const char *record = read_record(config), *source = find_source(config), *stray = NULL;
     bool has_new_rdb = false;
+    struct stat marker;
 
     check_same_server(config, &list, slice_of_text(record));
     REDIS_FILES_EACH (name, &list) {
@@ -174,7 +168,7 @@ static const char *find_newer_source(const struct redis_config *config)
                 "LoomCache, move the append-only file out of %s. To import it, move " REDIS_DATA_DIR
                 " out of that directory",
                 redis_path(config, source), config->dir);
-        if (kind != REDIS_FILE_FOREIGN) continue;
+        if (kind != REDIS_FILE_FOREIGN || redis_files_is_empty(name)) continue;
         if (is_part_of(source, name)) return source;
         if (strcmp(name, config->dbfilename) == 0) has_new_rdb = true;
         else stray = name;
@@ -184,7 +178,11 @@ static const char *find_newer_source(const struct redis_config *config)
                       "this configuration. Start with the directives that load it, or move it out "
                       "of %s",
                       redis_path(config, stray), config->dir);
-    return has_new_rdb ? config->dbfilename : NULL;
+    if (has_new_rdb) return config->dbfilename;
+    bool is_requested =
+        stat(REDIS_DATA_DIR "/" REDIS_REPLACEABLE, &marker) == 0 && marker.st_size == 0;
+
+    return is_requested && source != NULL && !redis_files_is_empty(source) ? source : NULL;
 }
 
 static const char *quote_for_shell(const char *word)
@@ -201,8 +199,15 @@ static const char *quote_for_shell(const char *word)
 static int check_replaceable(const struct redis_config *config, const char *source)
 {
     const char *marker = redis_path(config, REDIS_DATA_DIR "/" REDIS_REPLACEABLE);
+    struct stat own, dir;
     int pid = 0;
 
+    if (lstat(REDIS_DATA_DIR, &own) == 0 && stat(".", &dir) == 0 &&
+        (S_ISLNK(own.st_mode) || own.st_dev != dir.st_dev))
+        launcher_fail("cannot start: %s has changed, but cannot replace " REDIS_DATA_DIR ", which "
+                      "is a link or a mount point. Move the file out of %s, start, and load it "
+                      "with loomctl import",
+                      redis_path(config, source), config->dir);
     if (!path_exists(marker))
         launcher_fail(
             "cannot start: %s has changed or appeared, but " REDIS_DATA_DIR " may have "
@@ -236,8 +241,9 @@ static void check_names_agree(const struct redis_config *config, const char *sou
 {
     struct text aof = {0};
 
-    if (strcmp(source, config->appendfilename) != 0 || !head_contains(source, REDIS_AUX_DUMP) ||
-        !path_exists(config->dbfilename) || redis_files_add_dump(&aof, source, false, NULL) != 0 ||
+    if (strcmp(source, config->appendfilename) != 0 ||
+        !redis_files_head_has(source, REDIS_AUX_DUMP) || !path_exists(config->dbfilename) ||
+        redis_files_add_dump(&aof, source, NULL) != 0 ||
         classify_file(launcher_string(&aof), config->dbfilename) == REDIS_FILE_DUMP)
         return;
     launcher_fail("cannot start: %s differs from %s, which Redis would load. To load the former, "
@@ -338,7 +344,7 @@ static void import_once(const struct redis_config *config, const char *source)
 
     check_port_is_free(settings_get("server.port"));
     check_port_is_free(settings_get("tls.port"));
-    if (is_aof && !head_contains(source, REDIS_AUX_DUMP) &&
+    if (is_aof && !redis_files_head_has(source, REDIS_AUX_DUMP) &&
         strcmp(config->aof_load_truncated, "no") == 0)
         launcher_fail("cannot import %s with aof-load-truncated no, because the import accepts a "
                       "truncated file. Run redis-check-aof, and start once with the value yes",
@@ -393,13 +399,14 @@ static void replace_if_changed(const struct redis_config *config)
     if (source != NULL) {
         int lock = check_replaceable(config, source);
 
-        launcher_log("%s has changed, and replaces the data of LoomCache", source);
+        launcher_log("%s replaces the data of LoomCache", source);
         import_once(config, source);
         disk_unlock(lock);
     } else if (find_source(config) != NULL && !path_exists(REDIS_DATA_DIR "/" REDIS_REPLACEABLE)) {
         launcher_log("loading " REDIS_DATA_DIR ", which may be newer than %s. To load that file "
-                     "instead, move " REDIS_DATA_DIR " out of %s",
-                     find_source(config), config->dir);
+                     "instead, send SHUTDOWN NOSAVE and run `touch %s`",
+                     find_source(config),
+                     quote_for_shell(redis_path(config, REDIS_DATA_DIR "/" REDIS_REPLACEABLE)));
     }
 }
 

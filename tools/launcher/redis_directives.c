@@ -164,7 +164,7 @@ static void apply_slow_log(struct redis_config *config, struct directive *direct
                  *value == '-' ? "off" : launcher_format("%" PRIu64 "us", us), directive->origin);
 }
 
-/* An LRM policy may evict the same keys as its LRU counterpart, and only orders them differently. */
+/* An LRM policy may evict the same keys as its LRU counterpart, but in another order. */
 static void apply_policy(struct redis_config *config, struct directive *directive)
 {
     const char *policy = parse_choice(

@@ -99,7 +99,7 @@ bool renames_disable(const struct command *def)
 }
 
 /* With a NUL after it, a name selects no command, and an error still shows it as it was sent. */
-static struct loom_slice unknown_name(struct loom_slice name, struct scratch *scratch)
+static struct loom_slice spoil_name(struct loom_slice name, struct scratch *scratch)
 {
     char *copy = scratch_take(scratch, name.len + 1);
 
@@ -115,7 +115,7 @@ static const struct command *translate_name(struct loom_slice *name, struct scra
 
     if (def != NULL && namings[command_index(def)] == NAME_CHANGED)
         *name = slice_of_text(def->name);
-    else if (def == NULL && command_find(*name) != NULL) *name = unknown_name(*name, scratch);
+    else if (def == NULL && command_find(*name) != NULL) *name = spoil_name(*name, scratch);
     return def;
 }
 
@@ -160,7 +160,9 @@ int renames_load(const char *list, struct error *error)
         const struct command *def = command_at(i);
         const struct rename *r = rename_of_original(&active_renames, slice_of_text(def->name));
 
-        namings[i] = !changes_name(r) ? NAME_KEPT : r->name.len > 0 ? NAME_CHANGED : NAME_REMOVED;
+        namings[i] = NAME_KEPT;
+        if (r != NULL && changes_name(r))
+            namings[i] = r->name.len > 0 ? NAME_CHANGED : NAME_REMOVED;
         if (r != NULL || !replaces_renamed(def)) continue;
         namings[i] = NAME_REMOVED;
         snprintf(others + strlen(others), sizeof others - strlen(others), " %s", def->name);

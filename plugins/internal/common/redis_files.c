@@ -15,7 +15,8 @@
 #include "plugins/internal/common/disk.h"
 
 #define BLOCK_BYTES 65536
-#define LINE_BYTES 600
+#define LINE_BYTES 100
+#define HEAD_BYTES 256
 
 static int fail_to_access(const char *name, struct error *error)
 {
@@ -81,12 +82,43 @@ static int describe_content(const char *name, bool is_dump, char ret[LINE_BYTES]
     return rc;
 }
 
-static uint64_t modified_ns(const char *name)
+/* describe_stamp() writes "stamp IDENTITY MTIME ". */
+static void describe_stamp(const char *name, char ret[LINE_BYTES])
 {
-    struct stat about;
+    int fd = open(name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    struct stat about = {0};
+    uint64_t identity = fd >= 0 && fstat(fd, &about) == 0 ? disk_identity(disk_real(), fd) : 0;
 
-    if (stat(name, &about) != 0) return 0;
-    return (uint64_t)about.st_mtim.tv_sec * 1000000000 + (uint64_t)about.st_mtim.tv_nsec;
+    if (fd >= 0) close(fd);
+    snprintf(ret, LINE_BYTES, "stamp %016" PRIx64 " %jd.%09ld ", identity,
+             (intmax_t)about.st_mtim.tv_sec, about.st_mtim.tv_nsec);
+}
+
+struct loom_slice redis_files_name_in(struct loom_slice line)
+{
+    for (int i = 0; i < 3; i++) slice_cut(&line, ' ');
+    return line;
+}
+
+/* find_line() returns the line of this kind for a file, which is empty if there is none. */
+static struct loom_slice find_line(struct loom_slice record, const char *kind, const char *name)
+{
+    while (record.len > 0) {
+        struct loom_slice line = slice_cut(&record, '\n');
+
+        if (slice_begins(line, kind) && slice_equal_text(redis_files_name_in(line), name))
+            return line;
+    }
+    return record;
+}
+
+void redis_files_add_stamp(struct text *record, const char *name)
+{
+    char line[LINE_BYTES];
+
+    if (find_line(text_bytes(record), "stamp ", name).len > 0) return;
+    describe_stamp(name, line);
+    text_add(record, "%s%s\n", line, name);
 }
 
 int redis_files_add_original(struct text *record, const char *name, struct error *error)
@@ -98,65 +130,64 @@ int redis_files_add_original(struct text *record, const char *name, struct error
     return rc;
 }
 
-int redis_files_add_dump(struct text *record, const char *name, bool is_dated, struct error *error)
+int redis_files_add_dump(struct text *record, const char *name, struct error *error)
 {
     char line[LINE_BYTES];
     int rc = describe_content(name, true, line, error);
 
-    text_add(record, "%s%" PRIu64 " %" PRIu64 "\n", line, is_dated ? modified_ns(name) : 0,
-             modified_ns(REDIS_DATA_DIR "/node"));
+    text_add(record, "%s\n", line);
     return rc;
 }
 
-/* An operator who puts the last dump back wants to lose the later writes. A copy of the whole
- * directory also changes the time of the dump, but then the file `node` has a new time too. */
-static bool is_put_back(struct loom_slice times, const char *name)
+static bool differs_from_stamp(struct loom_slice record, const char *name)
 {
-    uint64_t dump_ns = 0, node_ns = 0;
+    const struct loom_slice stamp = find_line(record, "stamp ", name);
+    char line[LINE_BYTES];
 
-    bytes_to_u64(slice_cut(&times, ' '), &dump_ns);
-    bytes_to_u64(times, &node_ns);
-    return dump_ns != 0 && dump_ns != modified_ns(name) &&
-           node_ns == modified_ns(REDIS_DATA_DIR "/node");
+    describe_stamp(name, line);
+    return stamp.len > 0 && !slice_begins(stamp, line);
 }
 
 int redis_files_classify(struct loom_slice record, const char *name, struct text *ret_line,
                          struct error *error)
 {
-    char dump[LINE_BYTES], original[LINE_BYTES];
-    int rc = describe_content(name, true, dump, error);
+    const struct loom_slice original = find_line(record, "file ", name);
+    char line[LINE_BYTES];
+    int rc = describe_content(name, true, line, error);
 
-    snprintf(original, sizeof original, "%s%s", strchr(dump + strlen("dump "), ' '), name);
-    for (struct loom_slice rest = record; rc == 0 && rest.len > 0;) {
-        struct loom_slice line = slice_cut(&rest, '\n'), times = line;
-
-        if (!slice_take(&times, dump) || is_put_back(times, name)) continue;
-        if (ret_line != NULL) text_add(ret_line, "%.*s\n", (int)line.len, line.data);
+    if (rc != 0) return rc;
+    if (differs_from_stamp(record, name) && !differs_from_stamp(record, REDIS_STAMPED_WITNESS))
+        return REDIS_FILE_FOREIGN;
+    for (struct loom_slice rest = record; rest.len > 0;) {
+        if (!slice_equal_text(slice_cut(&rest, '\n'), line)) continue;
+        if (ret_line != NULL) text_add(ret_line, "%s\n", line);
         return REDIS_FILE_DUMP;
     }
-    for (struct loom_slice rest = record; rc == 0 && rest.len > 0;) {
-        struct loom_slice line = slice_cut(&rest, '\n'), end = line;
+    if (original.len == 0) return REDIS_FILE_FOREIGN;
+    rc = describe_content(name, false, line, error);
+    return rc != 0 ? rc : slice_begins(original, line) ? REDIS_FILE_ORIGINAL : REDIS_FILE_FOREIGN;
+}
 
-        if (!slice_take(&end, "file ")) continue;
-        const char *space = memchr(end.data, ' ', end.len);
+bool redis_files_head_has(const char *name, const char *text)
+{
+    char head[HEAD_BYTES];
+    ssize_t n = disk_read_file(disk_real(), ".", name, head, sizeof head);
 
-        /* Only a file with the same size and name is worth reading. */
-        if (space == NULL ||
-            !slice_equal_text(slice_of(space, (size_t)(end.data + end.len - space)), original))
-            continue;
-        rc = describe_content(name, false, original, error);
-        return rc != 0                        ? rc
-               : slice_begins(line, original) ? REDIS_FILE_ORIGINAL
-                                              : REDIS_FILE_FOREIGN;
-    }
-    return rc != 0 ? rc : REDIS_FILE_FOREIGN;
+    return n > 0 && memmem(head, (size_t)n, text, strlen(text)) != NULL;
+}
+
+bool redis_files_is_empty(const char *name)
+{
+    struct stat about;
+
+    return strchr(name, '/') == NULL && stat(name, &about) == 0 && about.st_size == 0;
 }
 
 /* ---- the marker ------------------------------------------------------------------------------ */
 
 int redis_files_mark(const char *dir, struct error *error)
 {
-    errno = -disk_replace(disk_real(), dir, REDIS_REPLACEABLE, "", 0, NULL);
+    errno = -disk_replace(disk_real(), dir, REDIS_REPLACEABLE, "saved\n", strlen("saved\n"), NULL);
     return errno == 0 ? 0 : fail_to_access(dir, error);
 }
 

@@ -170,6 +170,9 @@ static void poll_shutdown(uv_timer_t *timer)
 
         if (conn->filter == NULL) STORE_RELAXED(w->rdb->stopper_fd, fd);
         requests_drop(conn);
+        pthread_mutex_lock(&w->loop->conns_lock);
+        conn->fd = -1; /* Otherwise TLS would announce the end of the connection. */
+        pthread_mutex_unlock(&w->loop->conns_lock);
         conn_close(conn, "waiting for the shutdown");
     }
     STORE_RELAXED(server->stop_save, 1);
@@ -247,7 +250,8 @@ static void poll_sync(uv_timer_t *timer)
     struct rdb *rdb = w->rdb;
     bool is_done = saver_is_done(w->job);
 
-    if (has_ended_early(w) || (is_done && !continue_download(w)))
+    /* A download does not depend on the file in dir. */
+    if (is_done && w->job->is_written ? !continue_download(w) : has_ended_early(w))
         __atomic_fetch_sub(&rdb->n_downloads, 1, __ATOMIC_RELAXED);
     else if (!is_done && conn_if_open(w) != NULL) keep_alive(w, w->conn);
 }

@@ -34,16 +34,19 @@ static struct encoder *encoder_of(struct dump_reader *reader)
 
 /* ---- the disk -------------------------------------------------------------------------------- */
 
-int encode_check_space(struct rdb *rdb, uint64_t bytes, struct error *error)
+int encode_check_space(struct rdb *rdb, const struct rdb_job *job, uint64_t bytes,
+                       struct error *error)
 {
     int64_t free_bytes = disk_real()->ops->free_bytes(disk_real(), ".");
-    uint64_t needed_bytes = rdb->checkpoints->needed_bytes(rdb->server);
+    /* No snapshot follows the last dump, without which there would be no way back to Redis. */
+    uint64_t needed_bytes = rdb->checkpoints->needed_bytes(
+        rdb->server, job->purposes & RDB_FINAL ? UINT64_MAX : job->freed_bytes);
 
     if (free_bytes < 0 || needed_bytes == 0 || (uint64_t)free_bytes >= bytes + needed_bytes)
         return 0;
     return error_set(error, LOOM_E_NOSPACE,
                      "not enough disk space: the WAL needs the last %" PRIu64
-                     " MiB. Enlarge the volume, or remove old files from it",
+                     " MiB. Enlarge the volume, or move the files of Redis out of it",
                      (needed_bytes >> 20) + 1);
 }
 
@@ -69,7 +72,8 @@ static int before_write(struct rdb_writer *writer, size_t bytes)
     struct encoder *e = (struct encoder *)(void *)writer;
 
     PAUSE_POINT("pause-dump-write");
-    if (note_activity(e->job) != 0 || encode_check_space(e->rdb, bytes, &e->job->error) != 0)
+    if (note_activity(e->job) != 0 ||
+        encode_check_space(e->rdb, e->job, bytes, &e->job->error) != 0)
         return -ECANCELED;
     return writer->offset - e->synced_bytes >= UNSYNCED_MAX_BYTES ? sync_written(e) : 0;
 }
@@ -163,13 +167,11 @@ static void encode_aux(struct encoder *e)
 
 int encode_dump(struct rdb *rdb, struct rdb_job *job)
 {
-    struct encoder e = {.reader = {.is_scheduled = job->purposes == (RDB_PUBLISH | RDB_SCHEDULED),
-                                   .library = encode_library,
-                                   .key = encode_key,
-                                   .poll = encode_poll},
-                        .rdb = rdb,
-                        .job = job,
-                        .skew_ms = executor_clock_skew_s(&rdb->server->loops[0]->executor) * 1000};
+    struct encoder e = {
+        .reader = {.library = encode_library, .key = encode_key, .poll = encode_poll},
+        .rdb = rdb,
+        .job = job,
+        .skew_ms = executor_clock_skew_s(&rdb->server->loops[0]->executor) * 1000};
 
     rdb_writer_open(&e.writer, job->fd);
     e.writer.may_write = before_write;
@@ -180,5 +182,6 @@ int encode_dump(struct rdb *rdb, struct rdb_job *job)
     job->bytes = e.writer.offset;
     job->version = e.writer.version;
     rdb_writer_close(&e.writer);
-    return rc != 0 ? rc : writer_result(&e);
+    job->is_written = rc == 0 && writer_result(&e) == 0;
+    return job->error.code;
 }

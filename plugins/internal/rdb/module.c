@@ -135,6 +135,7 @@ static int rdb_serve(struct server *server, struct error *error)
         had_marker = redis_files_unmark(dir, error);
     }
     if (had_marker < 0 || !rdb->is_used) return MIN(had_marker, 0);
+    publish_stamp(rdb, true); /* The launcher has accepted the files as they are now. */
     int rc = saver_start(rdb, had_marker ? 0 : rdb->checkpoints->count_recovered(server), error);
 
     STORE_RELAXED(rdb->is_serving, rc == 0);

@@ -70,58 +70,68 @@ void publish_clean(const struct rdb *rdb)
 int publish_begin(struct rdb *rdb, struct rdb_job *job)
 {
     const struct path temp = temp_of(rdb, false);
+    struct stat previous;
 
     if (*rdb->names.dbfilename == '\0' && (job->purposes & RDB_PUBLISH))
         return error_set(&job->error, LOOM_E_CONFIG, "dbfilename is empty. Set it to a file name");
     publish_clean(rdb);
+    if (redis_files_head_has(rdb->names.dbfilename, REDIS_AUX_DUMP) &&
+        stat(rdb->names.dbfilename, &previous) == 0)
+        job->freed_bytes = (uint64_t)previous.st_size;
     job->fd = open(temp.text, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
-    if (job->fd >= 0) return encode_check_space(rdb, 0, &job->error);
+    if (job->fd >= 0) return encode_check_space(rdb, job, 0, &job->error);
     return fail_step(&job->error, "create a file in", config_working_dir(rdb->server->config));
 }
 
 /* Servers without a WAL can share a directory, and so the temporary name. */
-static int check_own_temp(struct publication *p, struct stat *ret)
+static int check_own_temp(struct publication *p)
 {
-    struct stat named;
+    struct stat own, named;
 
-    if (fstat(p->job->fd, ret) == 0 && stat(temp_of(p->rdb, false).text, &named) == 0 &&
-        named.st_ino == ret->st_ino)
+    if (fstat(p->job->fd, &own) == 0 && stat(temp_of(p->rdb, false).text, &named) == 0 &&
+        named.st_ino == own.st_ino)
         return 0;
     return error_set(p->error, LOOM_E_IO,
                      "another process has removed %.300s. Give each server its own dir",
                      temp_of(p->rdb, false).text);
 }
 
-/* A file system without hard links gets a copy, with the same modification time. */
-static int make_second_name(struct publication *p, const struct stat *about)
+static int copy_to_second_name(struct publication *p, struct error *error)
 {
     const struct path temp = temp_of(p->rdb, true);
-
-    if (link(temp_of(p->rdb, false).text, temp.text) == 0) return 0;
     int fd = open(temp.text, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
-    int rc = fd >= 0 ? 0 : fail_step(p->error, "create", temp.text);
+    int rc = fd >= 0 ? encode_check_space(p->rdb, p->job, p->job->bytes, error)
+                     : fail_step(error, "create", temp.text);
 
-    for (off_t at = 0; rc == 0 && at < about->st_size;) {
+    for (off_t at = 0; rc == 0 && (uint64_t)at < p->job->bytes;) {
         STORE_RELAXED(p->job->active_ms, clock_boot_ms());
-        rc = encode_check_space(p->rdb, COPY_BYTES, p->error);
-        if (rc == 0 && (sendfile(fd, p->job->fd, &at, COPY_BYTES) <= 0 || fsync(fd) != 0))
-            rc = fail_step(p->error, "write", temp.text);
+        if (sendfile(fd, p->job->fd, &at, COPY_BYTES) <= 0 || fdatasync(fd) != 0)
+            rc = fail_step(error, "write", temp.text);
     }
-    if (rc == 0 &&
-        (futimens(fd, (struct timespec[]){about->st_atim, about->st_mtim}) != 0 || fsync(fd) != 0))
-        rc = fail_step(p->error, "write", temp.text);
     if (fd >= 0) close(fd);
     return rc;
 }
 
-/* ---- the files that are in place ------------------------------------------------------------- */
-
-static bool is_empty_file(const char *name)
+/* A file system without hard links gets a copy. */
+static int make_second_name(struct publication *p)
 {
+    if (link(temp_of(p->rdb, false).text, temp_of(p->rdb, true).text) == 0) return 0;
+    return copy_to_second_name(p, p->error);
+}
+
+/* Redis keeps the append-only file as its base, and a tool that overwrites dbfilename must not
+ * change it. The dump is in place by now, so a slow or failed copy does no harm. */
+static void separate_names(struct publication *p)
+{
+    const char *name = p->rdb->names.appendfilename;
     struct stat about;
 
-    return stat(name, &about) == 0 && about.st_size == 0;
+    if (stat(name, &about) == 0 && about.st_nlink > 1 && copy_to_second_name(p, NULL) == 0 &&
+        rename(temp_of(p->rdb, true).text, name) == 0)
+        sync_directory(".", NULL);
 }
+
+/* ---- the files that are in place ------------------------------------------------------------- */
 
 static int inspect_file(struct publication *p, const char *name)
 {
@@ -138,8 +148,7 @@ static int inspect_file(struct publication *p, const char *name)
         return 0;
     }
     if (kind == REDIS_FILE_ORIGINAL) text_add_bytes(&p->originals, name, strlen(name) + 1);
-    /* A shell empties the file before redis-cli --rdb writes to it. */
-    if (kind == REDIS_FILE_FOREIGN && (!is_empty_file(name) || strchr(name, '/') != NULL))
+    if (kind == REDIS_FILE_FOREIGN && !redis_files_is_empty(name))
         return error_set(p->error, LOOM_E_STATE,
                          "another program has written %.200s, which is not overwritten. Restart "
                          "the server to load that file, or move it away",
@@ -153,10 +162,7 @@ static int inspect_files(struct publication *p)
     int rc =
         state_file_read(disk_real(), REDIS_DATA_DIR, STATE_FILE_REDIS_FILES, &p->record, p->error);
 
-    if (rc == STATE_FILE_MISSING) {
-        *p->error = (struct error){0};
-        text_add(&p->record, "source %s\n", p->rdb->names.dbfilename);
-    }
+    if (rc == STATE_FILE_MISSING) *p->error = (struct error){0};
     if (rc >= 0) rc = redis_files_list(&p->rdb->names, &list, p->error);
     REDIS_FILES_EACH (name, &list)
         if (rc == 0) rc = inspect_file(p, name);
@@ -168,35 +174,80 @@ static int inspect_files(struct publication *p)
 
 /* ---- the record ------------------------------------------------------------------------------ */
 
-static bool is_replaced(const struct publication *p, struct loom_slice line)
+static int store_record(struct text *record, struct error *error)
 {
-    if (!slice_take(&line, "file ")) return false;
-    slice_cut(&line, ' ');
-    slice_cut(&line, ' ');
-    return p->as_aof || slice_equal_text(line, p->rdb->names.dbfilename);
+    errno = record->failed ? ENOMEM
+                           : -state_file_write(disk_real(), REDIS_DATA_DIR, STATE_FILE_REDIS_FILES,
+                                               text_bytes(record), NULL);
+    int rc = errno == 0 ? 0 : fail_step(error, "write a file in", REDIS_DATA_DIR);
+
+    text_free(record);
+    return rc;
+}
+
+static int add_stamps(const struct rdb *rdb, struct text *record, struct error *error)
+{
+    struct text list = {0};
+    int rc = redis_files_list(&rdb->names, &list, error);
+
+    REDIS_FILES_EACH (name, &list) redis_files_add_stamp(record, name);
+    redis_files_add_stamp(record, REDIS_STAMPED_WITNESS);
+    text_free(&list);
+    return rc;
+}
+
+void publish_stamp(const struct rdb *rdb, bool renews_all)
+{
+    struct text old, record = {0};
+    struct error error;
+
+    if (rdb->server->wal_node == NULL) return;
+    int rc = state_file_read(disk_real(), REDIS_DATA_DIR, STATE_FILE_REDIS_FILES, &old, &error);
+
+    for (struct loom_slice rest = text_bytes(&old); rc == 0 && rest.len > 0;) {
+        const struct loom_slice line = slice_cut(&rest, '\n');
+
+        if (!renews_all || !slice_begins(line, "stamp "))
+            text_add(&record, "%.*s\n", (int)line.len, line.data);
+    }
+    if (rc == 0) rc = add_stamps(rdb, &record, &error);
+    if (rc == 0 && !slice_equal(text_bytes(&record), text_bytes(&old)))
+        rc = store_record(&record, &error);
+    if (rc < 0) LOG_WARN("rdb", "cannot record the files of Redis: %s", error.text);
+    text_free(&record);
+    text_free(&old);
+}
+
+/* survives() returns true if a line of the old record belongs in the new one. */
+static bool survives(const struct publication *p, struct loom_slice line, bool is_complete)
+{
+    const struct loom_slice name = redis_files_name_in(line);
+    bool is_replaced = p->as_aof ? !slice_equal_text(name, REDIS_STAMPED_WITNESS)
+                                 : slice_equal_text(name, p->rdb->names.dbfilename);
+
+    if (slice_begins(line, "source ")) return !is_complete || !p->as_aof;
+    if (slice_begins(line, "file ")) return !is_complete || !is_replaced;
+    return slice_begins(line, "stamp ") && !is_replaced;
 }
 
 /* write_record() keeps the files that the dump replaces, unless is_complete is true. */
 static int write_record(struct publication *p, const struct text *own_line, bool is_complete)
 {
+    const struct redis_names *names = &p->rdb->names;
     struct text record = {0};
 
     for (struct loom_slice rest = text_bytes(&p->record); rest.len > 0;) {
         const struct loom_slice line = slice_cut(&rest, '\n');
 
-        if (!slice_begins(line, "dump ") && !(is_complete && is_replaced(p, line)))
-            text_add(&record, "%.*s\n", (int)line.len, line.data);
+        if (survives(p, line, is_complete)) text_add(&record, "%.*s\n", (int)line.len, line.data);
     }
+    text_add(&record, "name %s\n", names->dbfilename);
+    if (p->as_aof) text_add(&record, "name %s\n", names->appendfilename);
     if (!is_complete) text_add_bytes(&record, text_bytes(&p->in_place).data, p->in_place.used);
     text_add_bytes(&record, text_bytes(own_line).data, own_line->used);
-    int rc = record.failed || own_line->failed
-                 ? -ENOMEM
-                 : state_file_write(disk_real(), REDIS_DATA_DIR, STATE_FILE_REDIS_FILES,
-                                    text_bytes(&record), NULL);
-
-    text_free(&record);
-    errno = -rc;
-    return rc == 0 ? 0 : fail_step(p->error, "write a file in", REDIS_DATA_DIR);
+    record.failed |= own_line->failed;
+    if (is_complete && !(p->job->purposes & RDB_SEND)) add_stamps(p->rdb, &record, NULL);
+    return store_record(&record, p->error);
 }
 
 /* ---- the originals --------------------------------------------------------------------------- */
@@ -272,9 +323,7 @@ static int replace_recorded(struct publication *p)
 {
     struct text line = {0};
     bool has_originals = p->originals.used > 0;
-    /* redis-cli --rdb may write a download to dbfilename again. */
-    int rc = redis_files_add_dump(&line, temp_of(p->rdb, false).text,
-                                  !(p->job->purposes & RDB_SEND), p->error);
+    int rc = redis_files_add_dump(&line, temp_of(p->rdb, false).text, p->error);
 
     PAUSE_POINT("pause-dump-before-record");
     if (rc == 0) rc = write_record(p, &line, false);
@@ -284,6 +333,7 @@ static int replace_recorded(struct publication *p)
     if (rc == 0) rc = rename_temps(p);
     if (rc == 0 && has_originals) rc = move_parts(p);
     PAUSE_POINT("pause-dump-after-names");
+    if (rc == 0 && p->as_aof && (p->job->purposes & RDB_FINAL)) separate_names(p);
     if (rc == 0) rc = write_record(p, &line, true);
     if (rc == 0 && has_originals)
         LOG_INFO("rdb", "imported files replaced: the originals are now in %s, and can be deleted",
@@ -297,11 +347,10 @@ int publish_commit(struct rdb *rdb, struct rdb_job *job, bool as_aof)
 {
     struct publication p = {.rdb = rdb, .job = job, .error = &job->error, .as_aof = as_aof};
     bool has_wal = rdb->server->wal_node != NULL;
-    struct stat about;
     int rc = has_wal ? inspect_files(&p) : 0;
 
-    if (rc == 0) rc = check_own_temp(&p, &about);
-    if (rc == 0 && p.as_aof) rc = make_second_name(&p, &about);
+    if (rc == 0) rc = check_own_temp(&p);
+    if (rc == 0 && p.as_aof) rc = make_second_name(&p);
     if (rc == 0) rc = has_wal ? replace_recorded(&p) : rename_temps(&p);
     text_free(&p.record);
     text_free(&p.in_place);

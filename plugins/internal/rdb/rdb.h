@@ -7,11 +7,10 @@
 #include "plugins/internal/wal/dump_api.h"
 
 enum rdb_purpose {
-    RDB_PUBLISH = 1,   /* The file becomes dbfilename. */
-    RDB_AS_AOF = 2,    /* It also becomes appendfilename, even with appendonly no. */
-    RDB_SEND = 4,      /* Clients download it. */
-    RDB_SCHEDULED = 8, /* Nobody has asked for it. */
-    RDB_FINAL = 16     /* No write follows it. */
+    RDB_PUBLISH = 1, /* The file becomes dbfilename. */
+    RDB_AS_AOF = 2,  /* It also becomes appendfilename, even with appendonly no. */
+    RDB_SEND = 4,    /* Clients download it. */
+    RDB_FINAL = 8    /* No write follows it. */
 };
 
 /* The values that Redis cannot load. The text names the first of them. */
@@ -31,6 +30,8 @@ struct rdb_job {
     uint64_t active_ms; /* The time of the last progress, by clock_boot_ms(). */
     int fd;             /* The file, which stays open for RDB_SEND, or -1. */
     uint64_t n_keys, bytes;
+    uint64_t freed_bytes; /* The size of the dump that this one replaces. */
+    bool is_written;      /* True if the file is complete, even if publishing it has failed. */
     unsigned version;
     struct rdb_own_values own_values;
     struct error error;
@@ -43,6 +44,7 @@ struct rdb {
     struct redis_names names;
     const char *format; /* "redis" or "valkey" */
     pthread_t thread;
+    uint64_t stamp_at_ms;  /* When that thread stamps a downloaded dump, or 0. */
     struct rdb_job *final; /* The control thread owns this and the next member. */
     uint64_t reported_ms;
     uint32_t n_downloads; /* This and the next member are atomic. */
@@ -95,13 +97,17 @@ static inline bool saver_is_done(const struct rdb_job *job)
 /* encode_dump() writes all data to job->fd, and syncs it. A failure sets job->error. */
 int encode_dump(struct rdb *rdb, struct rdb_job *job);
 /* encode_check_space() fails if writing `bytes` more would take space that the WAL needs. */
-int encode_check_space(struct rdb *rdb, uint64_t bytes, struct error *error);
+int encode_check_space(struct rdb *rdb, const struct rdb_job *job, uint64_t bytes,
+                       struct error *error);
 
 /* publish_begin() creates the temporary file as job->fd. publish_commit() gives it its names.
  * publish_clean() removes the temporary names, and may also be called at the start. */
 int publish_begin(struct rdb *rdb, struct rdb_job *job);
 int publish_commit(struct rdb *rdb, struct rdb_job *job, bool as_aof);
 void publish_clean(const struct rdb *rdb);
+/* publish_stamp() stamps the files of Redis that have no stamp (redis_files.h), or all of them. The
+ * control thread may call it before the saver starts. A failure is only logged. */
+void publish_stamp(const struct rdb *rdb, bool renews_all);
 
 /* ---- commands.c ------------------------------------------------------------------------------ */
 

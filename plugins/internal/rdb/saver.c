@@ -10,6 +10,7 @@
 #include "plugins/internal/rdb/rdb.h"
 
 #define CHECK_MS 250
+#define STAMP_DELAY_MS 2000u
 #define RETRY_MS 5000u /* The first delay is that of Redis. It doubles with each failure. */
 #define RETRY_MAX_MS 300000u
 /* Without any rules, a copy of the append-only file would be as old as the last stop. */
@@ -117,8 +118,7 @@ static void log_result(const struct rdb *rdb, const struct rdb_job *job, uint64_
 {
     int rc = job->error.code;
 
-    if (rc == LOOM_E_CANCELLED || rc == LOOM_E_BUSY)
-        LOG_INFO("rdb", "dump canceled: %s", job->error.text);
+    if (rc == LOOM_E_CANCELLED) LOG_INFO("rdb", "dump canceled: %s", job->error.text);
     else if (rc != 0) LOG_ERROR("rdb", "dump failed: %s", job->error.text);
     if (rc != 0) return;
     if (job->own_values.n > 0)
@@ -137,8 +137,7 @@ static void record_result(struct rdb *rdb, const struct rdb_job *job, uint64_t n
     uint64_t now_ms = clock_boot_ms();
     int rc = job->error.code;
 
-    if (rc == LOOM_E_BUSY) rdb->retry_at_ms = now_ms + RETRY_MS;
-    if (!(job->purposes & RDB_PUBLISH) || rc == LOOM_E_CANCELLED || rc == LOOM_E_BUSY) return;
+    if (!(job->purposes & RDB_PUBLISH) || rc == LOOM_E_CANCELLED) return;
     rdb->failure = job->error;
     rdb->retry_ms = rc == 0 ? 0 : MIN(MAX(2 * rdb->retry_ms, RETRY_MS), RETRY_MAX_MS);
     rdb->retry_at_ms = now_ms + rdb->retry_ms;
@@ -168,7 +167,8 @@ static void run_next(struct rdb *rdb)
     if (publish_begin(rdb, job) == 0 && encode_dump(rdb, job) == 0 && (job->purposes & RDB_PUBLISH))
         publish_commit(rdb, job, rules.appendonly || (job->purposes & RDB_AS_AOF));
     publish_clean(rdb);
-    if (job->fd >= 0 && (job->error.code != 0 || !(job->purposes & RDB_SEND))) {
+    if (job->purposes & RDB_SEND) rdb->stamp_at_ms = clock_boot_ms() + STAMP_DELAY_MS;
+    if (job->fd >= 0 && !(job->is_written && (job->purposes & RDB_SEND))) {
         close(job->fd);
         job->fd = -1;
     }
@@ -182,6 +182,16 @@ static void run_next(struct rdb *rdb)
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
+/* redis-cli --rdb may write its download to dbfilename, which must not look like a restore. */
+static void stamp_after_downloads(struct rdb *rdb, bool is_closing)
+{
+    if (rdb->stamp_at_ms == 0) return;
+    if (LOAD_RELAXED(rdb->n_downloads) > 0) rdb->stamp_at_ms = clock_boot_ms() + STAMP_DELAY_MS;
+    if (!is_closing && clock_boot_ms() < rdb->stamp_at_ms) return;
+    rdb->stamp_at_ms = 0;
+    publish_stamp(rdb, false);
+}
+
 static void *saver_main(void *arg)
 {
     struct rdb *rdb = arg;
@@ -193,12 +203,13 @@ static void *saver_main(void *arg)
 
         read_rules(rdb, &rules);
         pthread_mutex_lock(&rdb->lock);
-        if (is_due(rdb, &rules)) add_request(rdb, RDB_PUBLISH | (rdb->next ? 0 : RDB_SCHEDULED));
+        if (is_due(rdb, &rules)) add_request(rdb, RDB_PUBLISH);
         is_closing = rdb->is_closing;
         if (!is_closing && rdb->next != NULL) run_next(rdb);
         else if (!is_closing)
             pthread_cond_clockwait(&rdb->changed, &rdb->lock, CLOCK_MONOTONIC, &until);
         pthread_mutex_unlock(&rdb->lock);
+        stamp_after_downloads(rdb, is_closing);
     }
     return NULL;
 }

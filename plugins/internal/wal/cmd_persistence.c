@@ -4,7 +4,7 @@
  * it to be deleted. So BGSAVE and BGREWRITEAOF both start a snapshot. Durability does not depend on
  * snapshots, because the WAL has every write.
  *
- * On a node that writes dumps (dump_api.h), these commands have the meaning that Redis gives them. */
+ * On a node that writes dumps (dump_api.h), these commands write a dump instead. */
 #include "core/base/mem.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/conn_requests.h"

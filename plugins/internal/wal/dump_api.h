@@ -19,8 +19,6 @@ struct dump_key {
 
 /* A callback that returns an error must have set the error that read() received. */
 struct dump_reader {
-    /* If true, the dump waits for a snapshot that is due, and gives way to an urgent one. */
-    bool is_scheduled;
     uint64_t now_ms; /* read() sets this to the node's time at the checkpoint, and then polls. */
     int (*library)(struct dump_reader *reader, struct loom_slice code);
     int (*key)(struct dump_reader *reader, const struct dump_key *key);
@@ -33,16 +31,16 @@ struct checkpoint_service {
     /* open() prepares a standalone node, with or without a WAL. Call it in MODULE_OPEN. */
     int (*open)(struct server *server, struct error *error);
     /* read() passes the function libraries and then the unexpired keys of one instant to the
-     * reader, in any order of databases. Writes continue meanwhile. When it returns 0, the WAL is
+     * reader, in any order of databases. It takes turns with the snapshots, and writes continue. When it returns 0, the WAL is
      * on disk up to that instant.
-     * Errors: those of the callbacks. LOOM_E_BUSY if a scheduled dump has given way. Another code
-     * if memory is lacking, a value is unreadable, or the reader has made writes wait too long.
+     * Errors: those of the callbacks. Another code if memory is lacking, a value is unreadable, or the reader has made writes wait too long.
      * Thread: one thread of the caller, between MODULE_SERVE and MODULE_DETACH.
      * Cost: the memory of a snapshot, and a copy of the largest compressed string. */
     int (*read)(struct server *server, struct dump_reader *reader, struct error *error);
     /* needed_bytes() returns the free disk space that a dump must leave for the WAL and its next
-     * snapshot. [any-thread] */
-    uint64_t (*needed_bytes)(struct server *server);
+     * snapshot. That snapshot can also use the freed_bytes that the end of the dump releases.
+     * [any-thread] */
+    uint64_t (*needed_bytes)(struct server *server, uint64_t freed_bytes);
     /* count_recovered() returns about the number of writes that the data directory had at the
      * start. It is 0 only if there were none. Call it in MODULE_SERVE. */
     uint64_t (*count_recovered)(struct server *server);

@@ -24,7 +24,7 @@
 #define RETRY_NS 10000000
 #define LARGE_OBJECT_BYTES (16u << 20)
 #define LZ4_HEAD_BYTES 4u
-#define FLUSH_MS 60000
+#define DUMP_FLUSH_MS 60000
 /* A dump fails after it has made writes wait this long. It is less than WRITE_WAIT_MS. */
 #define STALL_MS 1500u
 
@@ -160,7 +160,7 @@ static int wait_for_checkpoint(struct reading *r)
     struct wal_node *w = r->server->wal_node;
     int rc;
 
-    while ((rc = poll_reader(r)) == 0 && w != NULL && !snapshotter_lend(w, r->reader->is_scheduled))
+    while ((rc = poll_reader(r)) == 0 && w != NULL && !snapshotter_lend(w))
         nanosleep(&(struct timespec){.tv_nsec = RETRY_NS}, NULL);
     if (rc != 0) return rc;
     while (!checkpoint_tidy(r->server->store, STEP_BUDGET_US, clock_unix_ms())) continue;
@@ -195,9 +195,6 @@ static int read_step(struct reading *r, uint32_t partition)
     int rc = visit_step(r);
 
     if (rc == 0) rc = poll_reader(r);
-    if (rc == 0 && r->reader->is_scheduled && server->wal_node != NULL &&
-        snapshotter_is_urgent(server->wal_node))
-        rc = error_set(r->error, LOOM_E_BUSY, "the WAL needs a snapshot first");
     /* A thread that sleeps between its steps is rarely preempted while it holds a lock. */
     if (!was_full && !LOAD_RELAXED(server->stopping))
         nanosleep(&(struct timespec){.tv_nsec = YIELD_NS}, NULL);
@@ -246,7 +243,8 @@ static int dump_read(struct server *server, struct dump_reader *reader, struct e
         if (rc == 0 && (rc = poll_reader(&r)) == 0)
             rc = visit_record(&r, &r.large->record, r.large->object);
     /* The WAL outranks the dump at the next start, so it must not have less. */
-    if (rc == 0 && server->wal_node != NULL) rc = wal_node_flush(server->wal_node, FLUSH_MS, error);
+    if (rc == 0 && server->wal_node != NULL)
+        rc = wal_node_flush(server->wal_node, DUMP_FLUSH_MS, error);
     return rc;
 }
 
@@ -279,7 +277,7 @@ void dump_read_tick(struct server *server, uint64_t every_ms)
     pthread_mutex_unlock(&lending->lock);
 }
 
-static uint64_t dump_needed_bytes(struct server *server)
+static uint64_t dump_needed_bytes(struct server *server, uint64_t freed_bytes)
 {
     const struct wal_node *w = server->wal_node;
     struct wal_node_status status;
@@ -290,7 +288,8 @@ static uint64_t dump_needed_bytes(struct server *server)
     uint64_t snapshot_bytes =
         MIN(status.snapshot_last_bytes + wal_bytes, store_used_bytes(server->store));
 
-    return w->settings.reserve_bytes + 2 * w->settings.segment_bytes + snapshot_bytes;
+    return w->settings.reserve_bytes + 2 * w->settings.segment_bytes + snapshot_bytes -
+           MIN(snapshot_bytes, freed_bytes);
 }
 
 static uint64_t dump_count_recovered(struct server *server)

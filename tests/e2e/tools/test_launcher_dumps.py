@@ -11,11 +11,13 @@ import pytest
 from kit import doctor, launcher, programs, redis_cli, round_trip, valkey, where
 from kit.durable import ask_all
 from kit.launcher import rdb
+from kit.pki import Authority
 from kit.preload import Clock
+from kit.scene import free_port
 from kit.small_disk import MIB, SmallDisk
 from kit.transfer import FAR_MS, do
 from kit.until import until
-from kit.wire import command
+from kit.wire import Wire, command
 
 pytestmark = pytest.mark.needs_wal
 AOF = ("--appendonly", "yes")
@@ -212,11 +214,27 @@ def test_shutdown_keeps_the_connection_until_the_dump_is_done(scene, pauses):
     assert wire.reply() == "ERR Errors trying to SHUTDOWN. Check logs." and node.ended() == 4
 
 
+@pytest.mark.pause_points
+def test_shutdown_keeps_a_tls_connection_too(scene, pauses):
+    authority, port = Authority(scene), free_port()
+    own = authority.issue()
+    node = launcher.start(scene, "--tls-port", port, "--tls-key-file", own.key, "--tls-cert-file", own.crt,
+                          "--tls-auth-clients", "no", env=pauses.env)
+    wire = Wire(port, tls=authority.client())
+    assert wire.ask("PING") == "PONG"
+    with pauses.at("pause-dump-before-names"):
+        wire.send(command("SHUTDOWN"))
+        pauses.wait("pause-dump-before-names")
+        assert not wire.is_over()
+    assert node.ended() == 0
+
+
 def test_a_node_without_a_wal_stays_up_if_it_cannot_save(scene):
     node = launcher.start(scene, *IN_MEMORY)
     wire = node.wire()
     (scene.directory / "dump.rdb").mkdir()
-    assert ask_all(wire, [("SET", "a", 1), ("SHUTDOWN", "SAVE")]) == ["OK", "ERR Errors trying to SHUTDOWN. Check logs."]
+    do(wire, ("SET", "a", 1))
+    assert wire.ask("SHUTDOWN", "SAVE") == "ERR Errors trying to SHUTDOWN. Check logs."
     (scene.directory / "dump.rdb").rmdir()
     do(wire, ("CONFIG", "SET", "save", "3600 1"))
     node.stop()
@@ -267,19 +285,19 @@ def test_a_stalled_dump_fails_instead_of_stopping_writes(scene, pauses, args):
 
 
 @pytest.mark.pause_points
-def test_a_scheduled_dump_gives_way_to_an_urgent_snapshot(scene, pauses):
-    node = launcher.start(scene, *IN_MEMORY, *AOF, env={**pauses.env, "LOOMCACHE_SNAPSHOT_WAL_SIZE": "1MiB"})
-    wire = node.wire()
-    do(wire, *(("SET", f"k{i}", "x" * 10_000) for i in range(800)))
+def test_dumps_and_snapshots_take_turns(scene, pauses):
+    node = launcher.start(scene, env={**pauses.env, "LOOMCACHE_SNAPSHOT_WAL_SIZE": "1MiB"})
+    wire = node.wire(limit_s=8)  # After 10 s, writes would stop waiting for a snapshot anyway.
+    do(wire, *(("SET", f"k{i}", "x" * 10_000) for i in range(300)))
     with pauses.at("pause-dump-write"):
-        do(wire, ("CONFIG", "SET", "save", "1 1"))
+        do(wire, ("BGSAVE",))
         pauses.wait("pause-dump-write")
-        wire.send(b"".join(command("SET", "new", random.Random(i).randbytes(40_000)) for i in range(85)))
-        until(lambda: field(node.wire(), "wal_bytes") > 3.2 * MIB, "the WAL to approach its bound")
-    assert [wire.reply() for _ in range(85)] == ["OK"] * 85
-    node.wait_log("the WAL needs a snapshot first")
-    until(lambda: field(wire, "snapshot_last_time_ms") != 0, "the snapshot")
-    assert field(wire, "rdb_last_bgsave_status") == "ok"
+        do(wire, *(("SET", "new", random.Random(i).randbytes(40_000)) for i in range(200)))
+        assert wire.ask("BGREWRITEAOF").endswith("scheduled")
+        n_logged = len(node.log())
+    assert wait_for_dump(wire) == "ok"
+    log = node.log()[n_logged:]
+    assert log.count("DB saved") == 2 and "snapshot complete" in log[:log.rindex("DB saved")]
 
 
 def test_a_dump_waits_until_the_wal_has_its_data(scene):
@@ -300,6 +318,11 @@ def test_a_dump_leaves_the_disk_space_of_the_wal(scene):
     assert "not enough disk space" in wire.ask("SAVE") and field(wire, "rdb_last_bgsave_status") == "err"
     assert (disk.at / "dump.rdb").read_bytes() == content and not list(disk.at.glob("temp-*"))
     assert wire.ask("DEL", "sparse") == 1 and wire.ask("SAVE") == "OK" and "disk is full" not in node.log()
+    do(wire, ("SET", "noise", random.Random(1).randbytes(4 * MIB)))
+    disk.fill(leave=11 * MIB)  # That suffices for the dump, but not for a snapshot too.
+    assert "not enough disk space" in wire.ask("SAVE")
+    node.stop()
+    assert (disk.at / "dump.rdb").stat().st_size > 4 * MIB
 
 
 # ---- the next start
@@ -365,6 +388,7 @@ def test_an_older_dump_is_never_ignored(scene, args):
 
     put_back(monday)  # A running node does not overwrite the file.
     assert "another program has written dump.rdb" in node.wire().ask("SAVE")
+    assert begin_download(node.wire())[:1] == b"$"
     node.stop(expect=4)
     run_remedy(launcher.refusal(scene, *args))
     node = serve(b"monday", "friday")
@@ -384,6 +408,43 @@ def test_an_older_dump_is_never_ignored(scene, args):
         run_remedy(launcher.refusal(scene, *args))
     serve(b"monday", "sunday")
     assert rdb(a="original") in kept_originals(scene)
+
+
+@pytest.mark.parametrize("origin", ["import", "download", "copied_volume", "request"])
+def test_the_same_content_can_be_restored(scene, origin):
+    scene.file("dump.rdb", rdb(a="good"))
+    node = launcher.start(scene)
+    if origin == "download":
+        assert begin_download(node.wire())[:1] == b"$"
+    if origin == "copied_volume":
+        node.kill()
+        (scene.directory / "loomcache-data").rename(scene.directory / "moved")
+        shutil.copytree(scene.directory / "moved", scene.directory / "loomcache-data")
+        node = launcher.start(scene)
+    node.wire().send(command("SET", "a", "bad") + command("SHUTDOWN", "NOSAVE"))
+    assert node.ended() == 0
+    if origin == "request":
+        node = launcher.start(scene)
+        node.kill()
+        run_remedy(node.log())
+    else:
+        shutil.copy2(scene.directory / "dump.rdb", scene.directory / "copy")  # Only the inode changes.
+        (scene.directory / "copy").rename(scene.directory / "dump.rdb")
+        run_remedy(launcher.refusal(scene))
+    assert launcher.start(scene).wire().ask("GET", "a") == b"good"
+
+
+def test_other_names_and_an_empty_file_replace_nothing(scene):
+    write_originals(scene)
+    node = launcher.start(scene, *AOF)
+    do(node.wire(), ("SET", "a", "current"))
+    node.stop()
+    for option in "--dbfilename", "--appendfilename":
+        assert "give each server its own dir" in launcher.refusal(scene, *AOF, option, "other")
+    scene.file("dump.rdb", b"")
+    assert b"current" in (scene.directory / "appendonly.aof").read_bytes()
+    scene.file("appendonly.aof", b"")
+    assert ask_all(launcher.start(scene, *AOF).wire(), [("GET", "a"), ("SAVE",)]) == [b"current", "OK"]
 
 
 def test_a_damaged_file_replaces_nothing(scene):

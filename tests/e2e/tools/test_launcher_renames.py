@@ -138,7 +138,8 @@ def test_invalid_directives(scene):
     for pairs, message in [([("hunter2", "a")], "number 1: no such command"), ([("config|get", "")], "no such command"),
                            ([("keys", ""), ("KEYS", "")], "number 2: no such command"), ([("", "")], "no such command"),
                            ([("keys", "GET")], "already exists"), ([("keys", "hunter2 b")], "without spaces"),
-                           ([("keys", "hunter2"), ("get", "HUNTER2")], "already exists"), ([("keys",)], "its new name")]:
+                           ([("keys", "hunter2"), ("get", "HUNTER2")], "already exists"),
+                           ([("keys",)], "its new name")]:
         done = launcher.run(scene, *renames(*pairs))
         assert done.returncode == 1 and message in done.stderr and "hunter2" not in done.stderr.lower(), done.stderr
     assert not (scene.directory / "loomcache-data").exists()

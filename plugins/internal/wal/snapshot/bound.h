@@ -10,8 +10,8 @@
  * - A follower cannot delay the writes of its leader. It drops entries half an interval later.
  * - Obsolete segments are kept only while all segments together fit into four intervals.
  *
- * Writes never wait while snapshots fail or are disabled, or while the disk is full. They also
- * stop waiting for a snapshot that has made no progress for BOUND_STUCK_MS.
+ * Writes never wait while snapshots fail or are disabled, while the disk is full, or while a dump
+ * has the checkpoint. They also stop waiting for a snapshot that has made no progress for BOUND_STUCK_MS.
  *
  * Thread: The caller holds the snapshotter's lock. The results are published in r->limits, which
  * any thread may read.

@@ -61,7 +61,7 @@ static void publish_limits(struct snapshotter *s)
     bool has_failed = s->retry.pause_ms != 0 && mode != BOUND_IDLE;
     bool is_disabled = s->stop || LOAD_RELAXED(w->snapshot_entries) == 0 || wal_node_lacks_keys(w);
 
-    if (is_disabled || !wal_accepts(w->log) || has_failed) mode = BOUND_OFF;
+    if (is_disabled || !wal_accepts(w->log) || has_failed || s->is_lent) mode = BOUND_OFF;
     bound_publish(&s->bound, w, mode, now_ms);
 }
 
@@ -370,6 +370,7 @@ static int take_requested(struct snapshotter *s)
     int rc;
 
     SM_MOVE(states, s->state, SNAPSHOT_RUNNING);
+    s->is_owed = false;
     pthread_mutex_unlock(&s->lock);
     rc = snapshotter_take(s, &error);
     pthread_mutex_lock(&s->lock);
@@ -398,7 +399,7 @@ static void *snapshotter_main(void *arg)
         const struct timespec until = deadline_after_ms(CLOCK_MONOTONIC, LOADING_MS);
 
         if (s->state != SNAPSHOT_WANTED || s->is_lent) pthread_cond_wait(&s->changed, &s->lock);
-        else if (clock_boot_ms() >= s->paused_until_ms) take_requested(s);
+        else if (s->is_owed || clock_boot_ms() >= s->paused_until_ms) take_requested(s);
         else pthread_cond_clockwait(&s->changed, &s->lock, CLOCK_MONOTONIC, &until);
     }
     pthread_mutex_unlock(&s->lock);
@@ -641,22 +642,23 @@ bool snapshotter_pause(struct wal_node *w)
 static void set_lent(struct snapshotter *s, bool is_lent)
 {
     s->is_lent = is_lent;
+    publish_limits(s);
     pthread_mutex_lock(&s->wal_node->status_lock);
     s->wal_node->status.snapshot_awaits_dump = is_lent;
     pthread_mutex_unlock(&s->wal_node->status_lock);
     pthread_cond_broadcast(&s->changed);
 }
 
-bool snapshotter_lend(struct wal_node *w, bool gives_way)
+bool snapshotter_lend(struct wal_node *w)
 {
     struct snapshotter *s = __atomic_load_n(&w->snapshotter, __ATOMIC_ACQUIRE);
 
     if (s == NULL) return true; /* The node is stopping, and takes no more snapshots. */
     pthread_mutex_lock(&s->lock);
-    bool is_free = s->state == SNAPSHOT_IDLE || (s->state == SNAPSHOT_WANTED && !gives_way);
+    bool is_free = s->state == SNAPSHOT_IDLE || (s->state == SNAPSHOT_WANTED && !s->is_owed);
 
     if (is_free) set_lent(s, true);
-    if (!gives_way) s->paused_until_ms = is_free ? 0 : clock_boot_ms() + PAUSE_MS;
+    s->paused_until_ms = is_free ? 0 : clock_boot_ms() + PAUSE_MS;
     pthread_mutex_unlock(&s->lock);
     return is_free;
 }
@@ -678,13 +680,10 @@ void snapshotter_take_back(struct wal_node *w)
     if (s == NULL) return;
     pthread_mutex_lock(&s->lock);
     set_lent(s, false);
+    if (!s->stop && s->state == SNAPSHOT_IDLE && retry_due(&s->retry, clock_boot_ms()) && is_due(s))
+        set_requested(s, false);
+    s->is_owed = s->state == SNAPSHOT_WANTED;
     pthread_mutex_unlock(&s->lock);
-}
-
-bool snapshotter_is_urgent(struct wal_node *w)
-{
-    return !snapshotter_idle(w) && !LOAD_RELAXED(w->stopping) &&
-           (!wal_accepts(w->log) || wal_position(w->log) >= LOAD_RELAXED(w->limits.hurry_at));
 }
 
 bool snapshotter_has_failed(struct wal_node *w)

@@ -21,13 +21,11 @@ void snapshotter_pin(struct wal_node *w, uint64_t owner, uint64_t sequence, uint
 /* snapshotter_pause() returns true if no snapshot is being taken. Otherwise it briefly delays the
  * next one, so that a caller that keeps trying succeeds after the current one. [any-thread] */
 bool snapshotter_pause(struct wal_node *w);
-/* snapshotter_lend() returns true if the caller may begin a checkpoint of its own. No snapshot
- * begins until snapshotter_take_back(). A caller that keeps trying precedes the next snapshot,
- * unless gives_way is true. snapshotter_is_urgent() returns true if a snapshot is waiting, and
- * writes wait for it or soon will. [any-thread] */
-bool snapshotter_lend(struct wal_node *w, bool gives_way);
+/* snapshotter_lend() returns true if the caller may begin a checkpoint of its own. Until
+ * snapshotter_take_back(), no snapshot begins, and writes do not wait for one. A caller that keeps
+ * trying takes turns with the snapshots, so neither can starve the other. [any-thread] */
+bool snapshotter_lend(struct wal_node *w);
 void snapshotter_take_back(struct wal_node *w);
-bool snapshotter_is_urgent(struct wal_node *w);
 /* snapshotter_delay() briefly delays the next snapshot, in favor of such a caller. [any-thread] */
 void snapshotter_delay(struct wal_node *w);
 /* snapshotter_has_failed() returns true if automatic snapshots are delayed because the last one

@@ -22,6 +22,7 @@ struct snapshotter {
     enum snapshotter_state state;
     bool stop;              /* Read atomically. */
     bool is_lent;           /* True while a dump has the checkpoint. */
+    bool is_owed;           /* True if the requested snapshot has waited for a dump already. */
     bool must_catch_up;     /* True if the requested snapshot first waits for the cluster. */
     struct error result;    /* Result of the last snapshot. */
     struct retry retry;     /* Backoff for automatic snapshots. */
