@@ -367,6 +367,11 @@ static void import_once(const struct redis_config *config, const char *source)
     if (policy == NULL) policy = settings_get("eviction.policy");
     if (!redis_import(redis_path(config, source), PART_DIR, policy)) {
         remove_tree(PART_DIR); /* Redis may need the space. */
+        if (path_exists(REDIS_DATA_DIR))
+            launcher_fail("cannot start: the import of %s failed for the reason above. The data of "
+                          "LoomCache are unchanged. To start with them, move the files of Redis "
+                          "out of %s",
+                          source, config->dir);
         launcher_fail("cannot start: the import of %s failed for the reason above. The files of "
                       "Redis are unchanged, so Redis can still run. If a key or a command is not "
                       "supported, delete that key in Redis, and run SAVE and BGREWRITEAOF there",

@@ -133,7 +133,7 @@ const struct command server_commands[] = {
            "Returns the version.", .acl.categories = LOOM_CATEGORY_READ),
     DEFINE("shutdown", run_shutdown, -1, ADMIN | LOADING | COMMAND_NO_MULTI, "1.0.0",
            "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
-           "Shuts the node down gracefully. SAVE takes a snapshot first."),
+           "Shuts the node down gracefully. SAVE takes a snapshot or writes a dump first."),
     CMD_CONTAINER("config", config_subcommands, "server", "2.0.0",
                   "A container for commands that read and change settings."),
     DEFINE("loom.config", origins_run, -1, ADMIN | LOADING | COMMAND_NO_MULTI, "1.0.0", "[LOCAL]",

@@ -53,6 +53,7 @@ static void append_value(struct loom_writer *to, const void *at, size_t bytes)
     size_t n_type = w->key.data != NULL && bytes > 0;
 
     if (n_type > 0) {
+        w->type = *(const uint8_t *)at;
         append_bytes(w, at, n_type);
         w->key_offset = w->offset + w->buffer.used;
         append_string(w, w->key);

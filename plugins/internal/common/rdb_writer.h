@@ -21,6 +21,7 @@ struct rdb_writer {
     unsigned version;    /* rdb_writer_require() raises it. */
     uint64_t offset;     /* The number of bytes that are in the file already. */
     uint64_t key_offset; /* The offset of the last key, which begins with its length. */
+    uint8_t type;        /* The RDB type of the last value. */
     /* may_write() is optional, and runs before each write to the file. It returns a value for
      * rc. */
     int (*may_write)(struct rdb_writer *writer, size_t bytes);

@@ -46,7 +46,8 @@ int encode_check_space(struct rdb *rdb, const struct rdb_job *job, uint64_t byte
         return 0;
     return error_set(error, LOOM_E_NOSPACE,
                      "not enough disk space: the WAL needs the last %" PRIu64
-                     " MiB. Enlarge the volume, or move the files of Redis out of it",
+                     " MiB. Enlarge the volume, or delete old files, such as "
+                     "redis-originals and " REDIS_DATA_DIR ".replaced",
                      (needed_bytes >> 20) + 1);
 }
 
@@ -119,8 +120,11 @@ static int encode_typed(struct encoder *e, const struct dump_key *key)
         return error_set(&job->error, LOOM_E_UNSUPPORTED, "cannot encode %s: %.250s",
                          describe_key(key, name, sizeof name), error.text);
     rdb_writer_require(&e->writer, (unsigned)version);
-    if (key->type->dump == NULL && job->own_values.n++ == 0)
-        describe_key(key, job->own_values.first, sizeof name);
+    struct rdb_named_values *named = key->type->dump == NULL             ? &job->own_values
+                                     : e->writer.type == RDB_TYPE_MODULE ? &job->module_values
+                                                                         : NULL;
+
+    if (named != NULL && named->n++ == 0) describe_key(key, named->first, sizeof name);
     return 0;
 }
 

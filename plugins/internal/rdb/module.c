@@ -162,6 +162,9 @@ static void check_own_values(struct diagnosis *d)
     pthread_mutex_lock(&rdb->lock);
     if (rdb->own_values.n > 0)
         d->report(d, FINDING_WARN, NULL, RDB_OWN_VALUES, rdb->own_values.n, rdb->own_values.first);
+    if (rdb->module_values.n > 0)
+        d->report(d, FINDING_NOTE, NULL, RDB_MODULE_VALUES, rdb->module_values.n,
+                  rdb->module_values.first);
     pthread_mutex_unlock(&rdb->lock);
 }
 

@@ -149,10 +149,12 @@ static int inspect_file(struct publication *p, const char *name)
     }
     if (kind == REDIS_FILE_ORIGINAL) text_add_bytes(&p->originals, name, strlen(name) + 1);
     if (kind == REDIS_FILE_FOREIGN && !redis_files_is_empty(name))
-        return error_set(p->error, LOOM_E_STATE,
-                         "another program has written %.200s, which is not overwritten. Restart "
-                         "the server to load that file, or move it away",
-                         name);
+        return error_set(
+            p->error, LOOM_E_STATE,
+            "another program has written %.200s, which is not overwritten. Move it away. "
+            "To load it instead, run `touch " REDIS_DATA_DIR "/" REDIS_REPLACEABLE
+            "` in dir, and restart the server",
+            name);
     return kind < 0 ? kind : 0;
 }
 
@@ -339,6 +341,8 @@ static int replace_recorded(struct publication *p)
         LOG_INFO("rdb", "imported files replaced: the originals are now in %s, and can be deleted",
                  p->aside);
     if (rc == 0 && (p->job->purposes & RDB_FINAL)) rc = redis_files_mark(REDIS_DATA_DIR, p->error);
+    /* An operator who has moved the foreign file away no longer wants a restore. */
+    else if (rc == 0 && redis_files_unmark(REDIS_DATA_DIR, p->error) < 0) rc = p->error->code;
     text_free(&line);
     return rc;
 }

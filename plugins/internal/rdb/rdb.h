@@ -13,11 +13,15 @@ enum rdb_purpose {
     RDB_FINAL = 8    /* No write follows it. */
 };
 
-/* The values that Redis cannot load. The text names the first of them. */
-struct rdb_own_values {
+/* The values of a dump that Redis cannot load, or only with a module. The text names the first. */
+struct rdb_named_values {
     uint64_t n;
     char first[200];
 };
+#define RDB_MODULE_VALUES                                                                          \
+    "dump needs a module: Redis and Valkey can load it only with the module for %" PRIu64          \
+    " values, "                                                                                    \
+    "such as the %s"
 #define RDB_OWN_VALUES                                                                             \
     "dump not portable: only LoomCache can load it, because %" PRIu64 " values have no Redis "     \
     "encoding, such as the %s. Delete them before you return to Redis"
@@ -33,7 +37,7 @@ struct rdb_job {
     uint64_t freed_bytes; /* The size of the dump that this one replaces. */
     bool is_written;      /* True if the file is complete, even if publishing it has failed. */
     unsigned version;
-    struct rdb_own_values own_values;
+    struct rdb_named_values own_values, module_values;
     struct error error;
 };
 
@@ -59,7 +63,7 @@ struct rdb {
     uint64_t n_saved_writes;      /* The value of n_writes before the last dump. */
     uint64_t began_ms, saved_at_ms, retry_at_ms, retry_ms; /* These use clock_boot_ms(). */
     struct error failure;                                  /* The error of the last dump. */
-    struct rdb_own_values own_values;                      /* Those of the last successful dump. */
+    struct rdb_named_values own_values, module_values;     /* Those of the last successful dump. */
 };
 
 extern const struct module rdb_module;

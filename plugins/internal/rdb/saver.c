@@ -123,6 +123,8 @@ static void log_result(const struct rdb *rdb, const struct rdb_job *job, uint64_
     if (rc != 0) return;
     if (job->own_values.n > 0)
         LOG_WARN("rdb", RDB_OWN_VALUES, job->own_values.n, job->own_values.first);
+    if (job->module_values.n > 0)
+        LOG_INFO("rdb", RDB_MODULE_VALUES, job->module_values.n, job->module_values.first);
     /* Scripts wait for the first words, which are those of Redis. */
     LOG_INFO("rdb",
              "%s: %s has %" PRIu64 " keys in %" PRIu64 " bytes, RDB version %u, %" PRIu64 " ms",
@@ -149,6 +151,7 @@ static void record_result(struct rdb *rdb, const struct rdb_job *job, uint64_t n
     rdb->saved_at_ms = now_ms;
     rdb->n_saved_writes = n_writes;
     rdb->own_values = job->own_values;
+    rdb->module_values = job->module_values;
 }
 
 /* run_next() needs rdb->lock, and releases it while it writes. */

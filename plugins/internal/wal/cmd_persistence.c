@@ -163,7 +163,7 @@ const struct command command_defs_persistence[] = {
     DEF("bgsave", run_bgsave, -1, COMMAND_ADMIN, "1.0.0", "[SCHEDULE]",
         "Starts SAVE in the background. Fails if one is in progress."),
     DEF("bgrewriteaof", run_bgrewriteaof, 1, COMMAND_ADMIN, "1.0.0", "",
-        "Starts a snapshot, which allows the older WAL segments to be deleted."),
+        "Starts a snapshot, which shortens the WAL. Under the launcher, it also writes a dump."),
     CMD_CONTAINER("loom.backup", cmd_defs_backup, "server", "1.0.0",
                   "Transfers a snapshot to a client. Used by loomctl backup.",
                   .acl.redis_commands = "sync psync acl|list"),

@@ -119,6 +119,8 @@ def test_values_without_a_redis_encoding_are_saved_and_named(scene):
     assert 'cannot encode key "unchecked"' in wire.ask("SAVE")
     do(wire, ("DEL", "seen", "unchecked"), ("SAVE",))
     assert "dump" not in doctor.report(node)
+    do(wire, ("JSON.SET", "document", "$", "1"), ("SAVE",))
+    assert doctor.finding(node, "dump_not_portable", "needs a module", '"document"')["level"] == "note"
 
 
 @MODES
@@ -199,6 +201,19 @@ def test_the_rules_and_a_stop_write_a_dump(scene):
         # With SHUTDOWN, the file must be complete when the connection ends.
         assert (b"stage %d" % i in dump_of(scene)) == saves, i
         assert node.ended() == 0
+
+
+def test_loomctl_stops_with_a_dump_and_finds_a_renamed_config(scene):
+    node = launcher.start(scene, "--rename-command", "CONFIG", "hidden")
+    do(node.wire(), ("SET", "a", "current"))
+
+    def loomctl(*words, **env):
+        return subprocess.run([where.build() / "loomctl", "-p", str(node.port), *words], env=env, text=True,
+                              capture_output=True, check=False, timeout=60)
+    export = "export", scene.directory / "export"
+    assert "set LOOMCTL_CONFIG_COMMAND" in loomctl(*export).stderr
+    assert loomctl(*export, LOOMCTL_CONFIG_COMMAND="hidden").returncode == 0
+    assert loomctl("shutdown").returncode == 0 and b"current" in dump_of(scene)
 
 
 @pytest.mark.pause_points
@@ -387,7 +402,8 @@ def test_an_older_dump_is_never_ignored(scene, args):
     node = serve(b"original", "thursday")
 
     put_back(monday)  # A running node does not overwrite the file.
-    assert "another program has written dump.rdb" in node.wire().ask("SAVE")
+    refusal = node.wire().ask("SAVE")
+    assert "another program has written dump.rdb" in refusal and "`touch loomcache-data/replaceable`" in refusal
     assert begin_download(node.wire())[:1] == b"$"
     node.stop(expect=4)
     run_remedy(launcher.refusal(scene, *args))
@@ -452,7 +468,7 @@ def test_a_damaged_file_replaces_nothing(scene):
     do(node.wire(), ("SET", "a", "current"))
     node.stop()
     scene.file("dump.rdb", dump_of(scene).replace(b"current", b"damaged"))
-    assert "failed for the reason above" in launcher.refusal(scene)
+    assert "The data of LoomCache are unchanged" in launcher.refusal(scene)
     (scene.directory / "dump.rdb").unlink()
     assert launcher.start(scene).wire().ask("GET", "a") == b"current"
 

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/time.h>
 
+#include "core/base/text.h"
 #include "plugins/internal/tls/relay.h"
 
 static struct timeval timeval_of(int ms)
@@ -218,14 +219,30 @@ int link_refused(struct link *link, const redisReply *reply, struct error *error
     return rc;
 }
 
+#define CONFIG_VARIABLE "LOOMCTL_CONFIG_COMMAND"
+
 int link_ask(struct link *link, const char *const *words, redisReply **ret, struct error *error)
 {
+    const char *renamed = strcmp(words[0], "CONFIG") == 0 ? getenv(CONFIG_VARIABLE) : NULL;
+    struct text argv = {0};
     int n = 0;
 
     while (words[n] != NULL) n++;
-    if (redisAppendCommandArgv(link->redis, n, (const char **)(uintptr_t)words, NULL) != REDIS_OK)
-        return broken(link, errno, error);
-    return link_receive(link, ret, error);
+    text_add_bytes(&argv, renamed != NULL ? &renamed : words, sizeof *words);
+    text_add_bytes(&argv, words + 1, (size_t)(n - 1) * sizeof *words);
+    int rc = argv.failed ? error_set(error, LOOM_E_NOMEM, "out of memory")
+             : redisAppendCommandArgv(link->redis, n, (void *)argv.at, NULL) != REDIS_OK
+                 ? broken(link, errno, error)
+                 : link_receive(link, ret, error);
+
+    text_free(&argv);
+    if (rc == 0 || strcmp(words[0], "CONFIG") != 0 || !(link->refusal & REFUSAL_UNKNOWN_COMMAND))
+        return rc;
+    return error_set(
+        error, rc,
+        "%s has no command CONFIG. If rename-command has renamed it, set " CONFIG_VARIABLE
+        " to the new name",
+        link->where);
 }
 
 int link_ask_for(struct link *link, int type, const char *const *words, redisReply **ret,
@@ -321,9 +338,9 @@ int link_run(struct link *link, const char *const *words, struct error *error)
     return rc;
 }
 
-int link_shutdown(struct link *link, struct error *error)
+static int send_shutdown(struct link *link, bool saves, struct error *error)
 {
-    redisReply *reply = redisCommand(link->redis, "SHUTDOWN NOSAVE");
+    redisReply *reply = redisCommand(link->redis, saves ? "SHUTDOWN" : "SHUTDOWN NOSAVE");
     int rc = 0;
 
     if (reply == NULL) {
@@ -336,6 +353,16 @@ int link_shutdown(struct link *link, struct error *error)
     if (reply->type == REDIS_REPLY_ERROR) rc = link_refused(link, reply, error);
     freeReplyObject(reply);
     return rc;
+}
+
+int link_shutdown(struct link *link, struct error *error)
+{
+    /* Under the launcher, the connection lasts until the node has written its dump. */
+    redisSetTimeout(link->redis, timeval_of(LINK_BULK_REPLY_MS));
+    int rc = send_shutdown(link, true, error);
+
+    /* A node with a busy script accepts only NOSAVE. */
+    return rc != 0 && (link->refusal & REFUSAL_BUSY) ? send_shutdown(link, false, error) : rc;
 }
 
 const redisReply *link_field(const redisReply *map, const char *name, int type)
