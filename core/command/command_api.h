@@ -74,7 +74,7 @@ struct command_api_call {
 
 /* COMMAND_API_FLAGS is the mask of all known LOOM_CMD_* flags. The next three constants are the
  * sizes of the public structs in ABI 1.0. */
-#define COMMAND_API_FLAGS (2u * LOOM_CMD_COUNTS_LOOKUPS - 1)
+#define COMMAND_API_FLAGS (2u * LOOM_CMD_SEES_REFUSAL - 1)
 #define COMMAND_API_DEF_BYTES_1_0 144u
 #define COMMAND_API_TYPE_BYTES_1_0 176u
 #define COMMAND_API_LANGUAGE_BYTES_1_0 48u

@@ -417,6 +417,17 @@ static bool deferred(struct executor *x, struct call *call, struct prepared *pre
     return true;
 }
 
+__attribute__((cold, noinline)) static void run_refused(struct executor *x, const struct call *call)
+{
+    struct reply discarded = {0};
+    struct call shortened = *call;
+
+    if (!(call->command->properties & LOOM_CMD_SEES_REFUSAL)) return;
+    shortened.argc = 2, shortened.reply = &discarded;
+    execute_call(x, &shortened);
+    reply_free(&discarded);
+}
+
 /* run_blocking() runs a blocking command. If the reply is a would-block marker, it suspends the
  * client and removes the marker from the output. The call is then counted when the wait ends. */
 static void run_blocking(struct executor *x, struct call *call, struct prepared *prepared)
@@ -496,10 +507,16 @@ __attribute__((no_stack_protector)) static void run_checked(struct executor *x, 
         }
         return;
     }
-    if ((command->flags & COMMAND_GROWS) && mem_is_short() && !admit_despite_shortage(call)) return;
+    /* With a log, only the worker may run a refused command, and it repeats this check. */
+    if ((command->flags & COMMAND_GROWS) && mem_is_short() &&
+        !(x->hooks.propose != NULL && (command->properties & LOOM_CMD_SEES_REFUSAL)) &&
+        !admit_despite_shortage(call))
+        goto refused;
     if (x->hooks.propose != NULL && deferred(x, call, prepared)) return;
-    if ((command->flags & COMMAND_GROWS) && !admit_call(call)) return;
-    if (prepared->hashed) {
+    if ((command->flags & COMMAND_GROWS) && !admit_call(call)) {
+    refused:
+        run_refused(x, call);
+    } else if (prepared->hashed) {
         run_one_key(call, &prepared->key);
         if (command->flags & COMMAND_WRITE) store_finish_write(x->store, call->now_ms);
     } else if (command->flags & COMMAND_BLOCKS) {
@@ -552,9 +569,9 @@ void execute_detached(struct executor *x, struct call *call, struct store_key *k
 {
     bool grows = call->command->flags & COMMAND_GROWS;
 
-    if (grows && mem_is_short() && !admit_despite_shortage(call)) return;
-    if (grows && !admit_call(call)) return;
-    if (key == NULL) {
+    if (grows && ((mem_is_short() && !admit_despite_shortage(call)) || !admit_call(call))) {
+        run_refused(x, call);
+    } else if (key == NULL) {
         execute_call(x, call);
     } else {
         run_one_key(call, key);

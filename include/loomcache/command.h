@@ -155,7 +155,12 @@ enum loom_command_flag {
 
     /* loom_value_get() counts no lookup for this command, which chooses with loom_key_stat() how
      * each call is counted. This flag does not concern sources. */
-    LOOM_CMD_COUNTS_LOOKUPS = 16384
+    LOOM_CMD_COUNTS_LOOKUPS = 16384,
+
+    /* If the host refuses the write for memory before it has run, it calls run() with only the name
+     * and the key, so that the command can delete the old value. The client still gets the host's
+     * error. The only key must be the first argument. This flag does not concern sources. */
+    LOOM_CMD_SEES_REFUSAL = 32768
 };
 
 /* These flags describe how an option changes a call. */

@@ -406,6 +406,7 @@ pub const LOOM_CMD_EXPIRY_ONLY: loom_command_flag = 2048;
 pub const LOOM_CMD_SETS_EXPIRY: loom_command_flag = 4096;
 pub const LOOM_CMD_LIKE_GET: loom_command_flag = 8192;
 pub const LOOM_CMD_COUNTS_LOOKUPS: loom_command_flag = 16384;
+pub const LOOM_CMD_SEES_REFUSAL: loom_command_flag = 32768;
 
 pub type loom_arg_flag = u32;
 pub const LOOM_ARG_READS_VALUE: loom_arg_flag = 1;

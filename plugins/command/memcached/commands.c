@@ -303,18 +303,33 @@ static void run_mc_touch(struct loom_call *c)
 
 /* ---- storing --------------------------------------------------------------------------------- */
 
+static void mc_delete_outdated(struct loom_call *c)
+{
+    if (loom_key_delete(c, 0)) loom_key_notify(c, 0, LOOM_EVENT_GENERIC, "del");
+}
+
+/* Clients that send noreply cannot see a refusal. As in memcached, the old value therefore goes if
+ * the new one does not fit. */
 static void run_mc_set(struct loom_call *c)
 {
     struct mc_options o;
     struct mc_item item;
 
+    if (c->argc == 2) {
+        mc_delete_outdated(c);
+        loom_reply_ok(c);
+        return;
+    }
     o.given = 0;
     if (!mc_item_args(c, &item) ||
         (c->argc > 5 && !mc_options_parse(c, 5, BIT(WITHCAS) | BIT(NEWCAS), &o)))
         return;
     loom_key_stat(c, 0, LOOM_LOOKUP_WRITE, NULL); /* The eviction policy counts the access. */
     mc_cas_renew(c, &o, &item);
-    if (mc_item_save(c, &item, NO_SUFFIX) != 0) return;
+    int rc = mc_item_save(c, &item, NO_SUFFIX);
+
+    if (rc == LOOM_E_NOSPACE) mc_delete_outdated(c);
+    if (rc != 0) return;
     if (o.given & BIT(WITHCAS)) mc_reply_cas(c, item.cas);
     else loom_reply_ok(c);
 }
@@ -483,9 +498,9 @@ static const struct loom_command definitions[] = {
      .summary = "Returns the data and the flags of a memcached item.",
      .acl.redis_commands = "get mget"},
     {.name = "mc.set", .run = run_mc_set, .arity = -5,
-     WRITES(LOOM_KEY_OVERWRITE, LOOM_CMD_NO_VALUE_READ),
+     WRITES(LOOM_KEY_OVERWRITE, LOOM_CMD_NO_VALUE_READ | LOOM_CMD_SEES_REFUSAL),
      .syntax = "key data flags ttl [WITHCAS] [NEWCAS cas]",
-     .summary = "Stores a memcached item.",
+     .summary = "Stores a memcached item. If it exceeds the memory limit, deletes the key.",
      .acl.redis_commands = "set setex psetex", .acl.categories = LOOM_CATEGORY_SLOW,
      .no_undo_argc = LOOM_ANY_ARGC},
     {.name = "mc.store", .run = run_mc_store, .arity = -5, WRITES(LOOM_KEY_UPDATE, 0),

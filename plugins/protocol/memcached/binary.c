@@ -169,15 +169,15 @@ static void mc_binary_store(struct mc_request *r, const struct mc_frame *f)
     bool swaps = f->cas != 0 && f->extras.len > 0;
 
     r->note.action = swaps ? MC_DO_CAS : MC_DO_STORE;
-    if (r->note.bits & MC_REMOVES) {
-        mc_note_add_key(r, f->key);
-        mc_key_set_add(&r->connection->storing, f->key);
-    }
     if (mc_command_store(r, swaps ? 'S' : f->opcode->mode, swaps, f->key, f->value,
                          mc_extras_u32(f, 0), mc_ttl_from_exptime(mc_extras_u32(f, 4))) &&
         !(r->note.bits & MC_QUIET))
         mc_arg(r, MC_WORD("WITHCAS"));
     if (f->cas != 0) mc_option_number(r, MC_WORD("CAS"), f->cas);
+    if (r->note.bits & MC_REMOVES) {
+        mc_note_add_key(r, f->key);
+        mc_follow_ups_note_store(r, f->key);
+    }
     mc_submit(r);
 }
 
@@ -258,13 +258,6 @@ static enum mc_status mc_binary_check(const struct mc_request *r, const struct m
                                                                               : MC_STATUS_OK;
 }
 
-static bool mc_binary_must_wait(struct mc_request *r, const struct mc_frame *f)
-{
-    /* Only the text form has leases, and a set need not wait for earlier ones. */
-    return f->opcode->has_key && f->opcode->operation <= MC_OP_DELETE &&
-           (f->opcode->mode != 'S' || f->cas != 0) && mc_must_wait(r, MC_AFTER_STORES, f->key);
-}
-
 int64_t mc_binary_parse(struct mc_request *r, struct loom_slice input)
 {
     struct mc_header header;
@@ -302,7 +295,7 @@ int64_t mc_binary_parse(struct mc_request *r, struct loom_slice input)
     }
     f.key.data = f.extras.data + f.extras.len;
     f.value.data = f.key.data + f.key.len;
-    if (mc_binary_must_wait(r, &f)) return 0;
+    if (f.opcode->has_key && mc_must_wait(r, true, f.key)) return 0;
     if (status == MC_STATUS_TOO_LARGE) {
         mc_submit_too_large(r, f.key);
         r->connection->skip_bytes = f.value.len;

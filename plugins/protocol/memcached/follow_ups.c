@@ -1,13 +1,15 @@
 /* This file submits the second command of a request whose first reply calls for one:
  *
- * - If an item does not fit in memory, its old value is deleted.
  * - If a read-only mg finds a stale item without a lease, it is repeated as a write that takes it.
+ * - If a refused item has left its old value, that value is deleted. MC.SET does so itself when the
+ *   data are at their limit, so a plain set expects no follow-up, and makes nothing wait.
  *
- * Such a follow-up runs after the requests that have been parsed meanwhile. A request therefore
- * waits for an unrendered one with the same key, if it could notice the changed order. A plain set
- * does not wait for another, which keeps pipelines full. If a follow-up deletes its item, it counts
- * as refused too. */
+ * Such a follow-up runs after the requests that have been parsed meanwhile, whose replies are kept
+ * until then. So only a limited number of them is parsed, and a request with the same key waits if
+ * it could notice the changed order. */
 #include "memcached.h"
+
+#define OVERTAKING_MAX 256u
 
 static inline uint32_t mc_key_bit(struct loom_slice key)
 {
@@ -28,7 +30,6 @@ void mc_key_set_add(struct mc_key_set *set, struct loom_slice key)
     uint32_t bit = mc_key_bit(key);
 
     set->words[bit / 64] |= 1ull << bit % 64;
-    if (key.data == NULL) memset(set->words, 0xff, sizeof set->words);
     set->is_used = true;
 }
 
@@ -40,42 +41,61 @@ static inline bool mc_key_set_has(const struct mc_key_set *set, struct loom_slic
     return set->words[bit / 64] >> bit % 64 & 1;
 }
 
-void mc_follow_ups_reset(struct mc_request *r)
+bool mc_follow_ups_allow_parsing(struct mc_request *r)
 {
     struct mc_connection *c = r->connection;
 
-    if (r->host->has_unrendered) return;
-    if (c->storing.is_used) c->storing = (struct mc_key_set){};
-    if (c->leasing.is_used) c->leasing = (struct mc_key_set){};
-    if (c->removed.is_used) c->removed = (struct mc_key_set){};
+    if (!c->awaited.is_used) return true;
+    if (r->host->has_unrendered) return !(r->host->waits = c->n_overtaking >= OVERTAKING_MAX);
+    c->awaited = (struct mc_key_set){};
+    c->n_overtaking = 0;
+    c->awaits_write = false;
+    return true;
 }
 
-bool mc_must_wait(struct mc_request *r, enum mc_order order, struct loom_slice key)
+void mc_follow_ups_stop_parsing(struct mc_request *r)
+{
+    r->connection->awaited.is_used = true;
+    r->connection->n_overtaking = OVERTAKING_MAX;
+}
+
+bool mc_must_wait(struct mc_request *r, bool writes, struct loom_slice key)
 {
     const struct mc_connection *c = r->connection;
 
-    return r->host->waits = ((order & MC_AFTER_STORES) && mc_key_set_has(&c->storing, key)) ||
-                            ((order & MC_AFTER_LEASES) && mc_key_set_has(&c->leasing, key));
+    return r->host->waits = (writes || c->awaits_write) && mc_key_set_has(&c->awaited, key);
+}
+
+void mc_follow_ups_note_store(struct mc_request *r, struct loom_slice key)
+{
+    r->note.status = MC_IS(r->argv[0], "MC.SET");
+    if (r->note.status) return;
+    mc_key_set_add(&r->connection->awaited, key);
+    r->connection->awaits_write = true;
+}
+
+bool mc_has_removed(const struct mc_note *note, const struct mc_reply *reply)
+{
+    if (note->action == MC_DO_REFUSE)
+        return (note->bits & MC_REMOVES) && reply->outcome == note->status;
+    return (note->bits & MC_REMOVES) && note->status == 1 && reply->outcome == MC_NO_MEMORY &&
+           MC_BEGINS(reply->data, "OOM command not allowed ");
 }
 
 /* mc_follow_up_refusal() handles the reply to the deletion. If that has failed, its error stands. */
-static void mc_follow_up_refusal(struct mc_request *r, const struct mc_note *note,
-                                 struct loom_slice key, struct mc_reply *reply)
+static void mc_follow_up_refusal(const struct mc_note *note, struct mc_reply *reply)
 {
-    if (note->status == MC_NO_MEMORY) mc_key_set_add(&r->connection->removed, key);
     if (reply->outcome == MC_NO_MEMORY) reply->outcome = MC_FAILED;
     if (reply->outcome != MC_DONE) return;
     reply->outcome = note->status;
     reply->data = MC_WORD("object too large for cache");
 }
 
-/* mc_follow_up_removal() builds the deletion after an item was refused, or was stored just before
- * such a deletion. */
+/* mc_follow_up_removal() builds the deletion after an item was refused for memory. */
 static void mc_follow_up_removal(struct mc_request *r, const struct loom_response *response,
                                  struct loom_slice key, const struct mc_reply *reply)
 {
-    if (reply->outcome != MC_NO_MEMORY &&
-        (reply->outcome != MC_DONE || !mc_key_set_has(&r->connection->removed, key)))
+    if (reply->outcome != MC_NO_MEMORY || mc_has_removed((const void *)response->note.data, reply))
         return;
     memcpy(&r->note, response->note.data, response->note.len);
     r->note.action = MC_DO_REFUSE;
@@ -114,7 +134,7 @@ bool mc_follow_up(struct mc_request *r, const struct loom_response *response,
     char buffer[MC_KEY_MAX_BYTES];
 
     if (note->bits & MC_BASE64) mc_base64_decode(&key, buffer);
-    if (note->action == MC_DO_REFUSE) mc_follow_up_refusal(r, note, key, reply);
+    if (note->action == MC_DO_REFUSE) mc_follow_up_refusal(note, reply);
     else if (note->bits & MC_REMOVES) mc_follow_up_removal(r, response, key, reply);
     else mc_follow_up_lease(r, response, key, reply);
     if (r->argc == 0) return false;

@@ -35,8 +35,8 @@ static int64_t mc_keys_begin_list(struct mc_request *r, enum mc_list_format form
                                   uint64_t n_keys_max)
 {
     if (!has_items) return mc_text_respond(r, 0, format == MC_MGDUMP ? "EN" : "END");
-    if (mc_must_wait(r, MC_AFTER_STORES, (struct loom_slice){})) return MC_WAIT;
-    mc_key_set_add(&r->connection->leasing, (struct loom_slice){}); /* Later writes must wait. */
+    if (mc_must_wait(r, false, (struct loom_slice){})) return MC_WAIT;
+    mc_follow_ups_stop_parsing(r);
     mc_note_begin(r, MC_FORM_TEXT, MC_DO_SCAN, 0);
     r->note.status = (uint8_t)format;
     r->note.opcode = true; /* This is the first page. */
@@ -92,7 +92,7 @@ int64_t mc_keys_parse(struct mc_request *r, const struct mc_line *line)
     if (key.len == 0 || key.len > MC_KEY_MAX_BYTES ||
         (line->n_words > 2 && MC_IS(line->words[2], "b") && !mc_base64_decode(&key, buffer)))
         return mc_text_respond(r, 0, MC_BAD_FORMAT);
-    if (mc_must_wait(r, MC_AFTER_STORES, key)) return MC_WAIT;
+    if (mc_must_wait(r, false, key)) return MC_WAIT;
     mc_note_begin(r, MC_FORM_TEXT, MC_DO_INSPECT, 0);
     mc_note_add_key(r, line->words[1]);
     mc_keys_submit_item(r, key);

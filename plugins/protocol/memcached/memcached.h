@@ -72,7 +72,7 @@ struct mc_note {
     uint8_t form, action, bits, key_len;
     uint8_t opcode; /* The binary opcode, or the second letter of a meta command. */
     /* The status of a prepared binary response, the outcome for MC_DO_REFUSE, the group for
-     * MC_DO_STATS, the format of a list of keys, or the earlier attempts of an mg. */
+     * MC_DO_STATS, the format of a list of keys, the earlier attempts of an mg, or 1 for MC.SET. */
     uint8_t status;
     uint16_t text_len;
     union {
@@ -98,15 +98,17 @@ struct mc_connection {
     int64_t retrieval_ttl_s;
     uint64_t skip_bytes;
     uint32_t n_logins; /* The logins that have been submitted, but not yet rendered. */
-    /* The keys of unrendered requests with MC_REMOVES and MC_MAY_LEASE (see follow_ups.c). */
-    struct mc_key_set storing, leasing;
+    /* The keys of unrendered requests that may have a follow-up, whether one of them is a write, and the number
+     * of commands since the first of them (see follow_ups.c). */
+    struct mc_key_set awaited;
+    bool awaits_write;
+    uint32_t n_overtaking;
 
     /* These fields belong to the renderers. */
     uint32_t stripe;      /* The connection's part of the statistics. */
     bool has_failed;      /* An error has ended the current response, which has further notes. */
     int64_t n_keys;       /* The result of MC_DO_COUNT. */
     uint64_t n_keys_left; /* The number of keys that the current list may still have. */
-    struct mc_key_set removed; /* The keys that follow-ups have deleted since the last parse(). */
 
     /* The first error of a series of quiet retrievals, which waits for the end of that series. */
     struct {
@@ -179,6 +181,7 @@ static inline void mc_submit(struct mc_request *r)
     r->host->submit(r->host, r->argc, r->argv,
                     loom_slice_of(&r->note, offsetof(struct mc_note, text) + r->note.text_len));
     r->argc = 0;
+    r->connection->n_overtaking += r->connection->awaited.is_used;
 }
 
 /* mc_must_log_in() returns true if it is certain that commands would be refused. */
@@ -266,17 +269,19 @@ static inline void mc_write(struct loom_writer *out, struct loom_slice text)
 
 /* ---- follow-ups (follow_ups.c) --------------------------------------------------------------- */
 
-/* These bits name the unrendered requests that a request for the same key may not overtake. */
-enum mc_order { MC_AFTER_STORES = 1, MC_AFTER_LEASES = 2, MC_AFTER_ALL = 3 };
-
-/* mc_follow_ups_reset() begins each call of parse(). */
-void mc_follow_ups_reset(struct mc_request *r);
-/* mc_must_wait() returns true if the parser must leave the request in the input. A key without data
- * stands for all keys. */
-bool mc_must_wait(struct mc_request *r, enum mc_order order, struct loom_slice key);
-/* mc_key_set_add() adds a key, or all keys if it has no data. */
+/* mc_follow_ups_allow_parsing() begins each call of parse(), which returns 0 if it is false. After
+ * mc_follow_ups_stop_parsing(), it is false until the submitted requests have been rendered. */
+bool mc_follow_ups_allow_parsing(struct mc_request *r);
+void mc_follow_ups_stop_parsing(struct mc_request *r);
+/* mc_must_wait() returns true if the parser must leave the request in the input. A key without
+ * data stands for all keys. */
+bool mc_must_wait(struct mc_request *r, bool writes, struct loom_slice key);
+/* mc_follow_ups_note_store() precedes the submission of an item whose note has MC_REMOVES. */
+void mc_follow_ups_note_store(struct mc_request *r, struct loom_slice key);
 void mc_key_set_add(struct mc_key_set *set, struct loom_slice key);
 
+/* mc_has_removed() returns true if the reply means that a refused item has left no old value. */
+bool mc_has_removed(const struct mc_note *note, const struct mc_reply *reply);
 /* mc_follow_up() returns true if it has submitted a follow-up that responds instead of this note.
  * For MC_DO_REFUSE, it turns *reply into the error that the client gets. */
 bool mc_follow_up(struct mc_request *r, const struct loom_response *response,

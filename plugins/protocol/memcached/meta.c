@@ -125,6 +125,7 @@ static int64_t mc_meta_submit(struct mc_request *r, const struct mc_line *line,
                       (m->given & returned & FLAG('v') ? MC_WITH_VALUE : 0));
     r->note.opcode = (uint8_t)line->words[0].data[1];
     r->note.data_bytes = (uint32_t)m->data_bytes;
+    if (bits & MC_REMOVES) mc_follow_ups_note_store(r, m->key);
     if (bits != 0 || (m->given & FLAG('k'))) mc_note_add_key(r, line->words[1]);
     /* The condition of mg comes first, because it selects the response code. */
     if (m->given & returned & FLAG('C')) {
@@ -164,7 +165,7 @@ static int64_t mc_meta_get(struct mc_request *r, const struct mc_line *line,
 {
     bool has_value = m->given & FLAG('v'), writes = m->given & (FLAG('N') | FLAG('R') | FLAG('T'));
 
-    if (mc_must_wait(r, writes ? MC_AFTER_ALL : MC_AFTER_STORES, m->key)) return MC_WAIT;
+    if (mc_must_wait(r, writes, m->key)) return MC_WAIT;
     if (writes) {
         mc_command(r, MC_WORD("MC.TOUCH"), m->key);
         mc_arg(r, MC_WORD("LEASE"));
@@ -173,7 +174,7 @@ static int64_t mc_meta_get(struct mc_request *r, const struct mc_line *line,
     } else {
         mc_command(r, MC_WORD("MC.GET"), m->key);
         mc_arg(r, has_value ? MC_WORD("FULL") : MC_WORD("NOVALUE"));
-        mc_key_set_add(&r->connection->leasing, m->key);
+        mc_key_set_add(&r->connection->awaited, m->key);
     }
     if (m->given & FLAG('u')) mc_arg(r, MC_WORD("NOTOUCH"));
     if (m->given & (FLAG('h') | FLAG('l'))) mc_arg(r, MC_WORD("USAGE"));
@@ -200,13 +201,11 @@ static int64_t mc_meta_set(struct mc_request *r, const struct mc_line *line, cha
     if (mc_must_log_in(r)) error = "CLIENT_ERROR unauthenticated";
     bool compares = joins ? m.cas != 0 : mode != 'E' && (m.given & FLAG('C'));
 
-    if (mc_must_wait(r, mode == 'S' && !compares ? MC_AFTER_LEASES : MC_AFTER_ALL, m.key))
-        return MC_WAIT;
+    if (mc_must_wait(r, true, m.key)) return MC_WAIT;
     /* Unlike the other forms, memcached's ms removes the old item in every mode. */
     int64_t consumed = mc_text_data(r, line, m.key, data_bytes, error, MC_REMOVES, &data);
 
     if (data.data == NULL) return consumed;
-    mc_key_set_add(&r->connection->storing, m.key);
     m.data_bytes = data_bytes;
     if (mc_command_store(r, mode, compares || (m.given & (FLAG('E') | FLAG('s'))), m.key, data,
                          (uint32_t)m.flags, m.ttl_s) &&
@@ -269,7 +268,7 @@ int64_t mc_meta_parse(struct mc_request *r, const struct mc_line *line)
 
     if (error != NULL) return mc_text_respond(r, 0, error);
     if (command == 'g') return mc_meta_get(r, line, &m);
-    if (mc_must_wait(r, MC_AFTER_ALL, m.key)) return MC_WAIT;
+    if (mc_must_wait(r, true, m.key)) return MC_WAIT;
     return command == 'd' ? mc_meta_delete(r, line, &m) : mc_meta_arith(r, line, &m);
 }
 

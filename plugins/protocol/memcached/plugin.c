@@ -22,7 +22,7 @@ static int64_t mc_plugin_parse(const void *self, void *state, struct loom_slice 
         connection->stripe = mc_stats_stripe();
     }
     mc_request_init(&r, self, connection, requests);
-    mc_follow_ups_reset(&r);
+    if (!mc_follow_ups_allow_parsing(&r)) return 0;
     int64_t n =
         connection->form == MC_FORM_TEXT ? mc_text_parse(&r, input) : mc_binary_parse(&r, input);
 
@@ -88,8 +88,7 @@ static bool mc_plugin_is_unreported(const struct mc_note *note, const struct mc_
 {
     if (note->form != MC_FORM_TEXT || !(note->bits & MC_QUIET) || reply->outcome < MC_TOO_LARGE)
         return false;
-    return note->action != MC_DO_REFUSE || !(note->bits & MC_REMOVES) ||
-           reply->outcome != note->status;
+    return !mc_has_removed(note, reply);
 }
 
 static void mc_plugin_render(const void *self, void *state, const struct loom_response *response)

@@ -59,8 +59,7 @@ static inline void mc_text_submit_key(struct mc_request *r, struct loom_slice ke
 static int64_t mc_text_parse_keys(struct mc_request *r, struct loom_slice input)
 {
     const char *at = input.data, *end = at + input.len;
-    enum mc_order order =
-        r->connection->retrieval_action == MC_DO_TOUCH ? MC_AFTER_ALL : MC_AFTER_STORES;
+    bool writes = r->connection->retrieval_action == MC_DO_TOUCH;
 
     for (unsigned n = 0; n < LOOM_PROTOCOL_SUBMITS_MAX; n++) {
         while (at < end && *at == ' ') at++;
@@ -81,7 +80,7 @@ static int64_t mc_text_parse_keys(struct mc_request *r, struct loom_slice input)
             r->connection->skips_line = true;
             return at + len - input.data;
         }
-        if (len > 0 && mc_must_wait(r, order, loom_slice_of(at, len))) break;
+        if (len > 0 && mc_must_wait(r, writes, loom_slice_of(at, len))) break;
         if (len == 0) mc_text_respond(r, MC_LAST, "END");
         else mc_text_submit_key(r, loom_slice_of(at, len), newline != NULL ? MC_LAST : 0);
         at = stop + 1;
@@ -187,8 +186,7 @@ static int64_t mc_text_store(struct mc_request *r, const struct mc_line *line, c
     } else if (mode == 'S' && !has_cas) {
         bits |= MC_REMOVES;
     }
-    if (mc_must_wait(r, bits & MC_REMOVES ? MC_AFTER_LEASES : MC_AFTER_ALL, words[1]))
-        return MC_WAIT;
+    if (mc_must_wait(r, true, words[1])) return MC_WAIT;
     int64_t consumed = mc_text_data(r, line, words[1], data_bytes, error, bits, &data);
 
     if (data.data == NULL) return consumed;
@@ -201,7 +199,7 @@ static int64_t mc_text_store(struct mc_request *r, const struct mc_line *line, c
     mc_note_begin(r, MC_FORM_TEXT, has_cas ? MC_DO_CAS : MC_DO_STORE, bits);
     if (bits & MC_REMOVES) {
         mc_note_add_key(r, words[1]);
-        mc_key_set_add(&r->connection->storing, words[1]);
+        mc_follow_ups_note_store(r, words[1]);
     }
     mc_submit(r);
     return consumed;
@@ -219,7 +217,7 @@ static int64_t mc_text_update(struct mc_request *r, const struct mc_line *line,
 
     if (line->n_words != 3 && line->n_words != 4) return mc_text_respond(r, 0, "ERROR");
     if (line->words[1].len > MC_KEY_MAX_BYTES) return mc_text_respond(r, bits, MC_BAD_FORMAT);
-    if (mc_must_wait(r, MC_AFTER_ALL, line->words[1])) return MC_WAIT;
+    if (mc_must_wait(r, true, line->words[1])) return MC_WAIT;
     if (action == MC_DO_TOUCH) {
         if (!mc_word_to_ttl(line->words[2], &ttl_s)) return mc_text_respond(r, bits, BAD_EXPTIME);
         mc_command(r, MC_WORD("MC.TOUCH"), line->words[1]);
@@ -244,7 +242,7 @@ static int64_t mc_text_delete(struct mc_request *r, const struct mc_line *line)
     if (n_times > 1 || (n_times == 1 && !MC_IS(line->words[2], "0")))
         return mc_text_respond(r, bits, MC_BAD_FORMAT ".  Usage: delete <key> [noreply]");
     if (line->words[1].len > MC_KEY_MAX_BYTES) return mc_text_respond(r, bits, MC_BAD_FORMAT);
-    if (mc_must_wait(r, MC_AFTER_ALL, line->words[1])) return MC_WAIT;
+    if (mc_must_wait(r, true, line->words[1])) return MC_WAIT;
     mc_command(r, MC_WORD("MC.DELETE"), line->words[1]);
     return mc_text_submit(r, MC_DO_DELETE, bits);
 }
@@ -257,7 +255,7 @@ static int64_t mc_text_flush(struct mc_request *r, const struct mc_line *line)
     if (line->n_words > 3) return mc_text_respond(r, 0, "ERROR");
     if (line->n_words > 1u + (bits != 0) && !mc_word_to_ttl(line->words[1], &delay_s))
         return mc_text_respond(r, bits, BAD_EXPTIME);
-    if (mc_must_wait(r, MC_AFTER_LEASES, (struct loom_slice){})) return MC_WAIT;
+    if (mc_must_wait(r, true, (struct loom_slice){})) return MC_WAIT;
     mc_note_begin(r, MC_FORM_TEXT, MC_DO_FLUSH, bits);
     mc_submit_flush(r, delay_s);
     return 0;

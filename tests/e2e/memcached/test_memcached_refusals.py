@@ -1,6 +1,9 @@
 """This suite tests that a refused write never leaves a memcached client with stale data, even with noreply."""
 import struct
 
+import pytest
+
+from kit import where
 from kit.durable import NO_SYNC
 from kit.memcached import PORT, connect, packet, responses_at, section
 from kit.modes import MODES, on, with_a_wal_in_groups
@@ -47,7 +50,7 @@ def test_a_full_node_stores_or_removes_each_item_of_a_pipeline(start):
         for size in 20_000, 1000:
             connection.send(b"".join(text(b"set %d:%d 0 0 %%d noreply" % (size, i), bytes(size)) for i in range(250)))
         for i, key in enumerate(keys):
-            # The second set fits, and may run before the removal that the first one causes.
+            # The second set may fit.
             after = [text(b"set %s 0 0 %%d" % key, b"new")] * (i % 2)
             connection.send(b"".join([text(b"set %s 0 0 %%d noreply" % key, bytes(30_000)), *after,
                                       b"mg %s v\r\n" % key]))
@@ -58,6 +61,33 @@ def test_a_full_node_stores_or_removes_each_item_of_a_pipeline(start):
         assert connection.request("mg 20000:0").line == b"HD"
     assert responses_at(node.memcached_port, text(b"set 20000:0 0 0 %d noreply", bytes(200_000))) == b""
     assert responses_at(node.memcached_port, b"mg 20000:0\r\n") == b"EN\r\n"
+
+
+@on(*MODES[:2], long=MODES[2:4], **PORT, **NO_SYNC, storage__max_memory="1MiB", eviction__policy="noeviction")
+def test_a_refusal_removes_only_its_own_key_even_if_the_connection_ends(start):
+    node, keys = start(), [b"k%d" % i for i in range(200)]
+
+    def sets(names, data):
+        return b"".join(text(b"set %s 0 0 %%d noreply" % name, data) for name in names)
+    responses_at(node.memcached_port, sets(keys, b"old") + sets([b"f%d" % i for i in range(1100)], bytes(1000)))
+    with connect(node) as connection:
+        connection.send(sets([b"new%d" % i for i in range(100)], bytes(30_000)) + sets(keys, b"new") + b"mn\r\n")
+        assert connection.line() == b"MN"
+        # The refused add ends the connection, but only after the later sets have run.
+        connection.send(text(b"add other 0 0 %d noreply", bytes(30_000)) + sets(keys[:1], bytes(30_000)) +
+                        sets(keys[1:2], b"end"))
+        assert connection.is_closed()
+    found = responses_at(node.memcached_port, b"".join(b"mg %s v\r\n" % key for key in keys))
+    assert found.count(b"new") >= len(keys) - 2 and found.startswith(b"EN") == (b"end" in found)
+
+
+def test_replies_behind_a_follow_up_do_not_pile_up(scene):
+    if where.sanitized():
+        pytest.skip("a sanitizer has its own allocator")
+    node, size, n = scene.node(**section(), server__process_memory_max="96MiB"), 15_000, 10_000
+    responses_at(node.memcached_port, text(b"set b 0 0 %d", bytes(size)) + text(b"set l 0 0 %d", b"v"))
+    for first in b"md l I\r\nmg l\r\n", b"lru_crawler metadump all\r\n":
+        assert len(responses_at(node.memcached_port, first + b"get" + b" b" * n + b"\r\n")) > n * size
 
 
 def test_another_error_of_a_noreply_write_closes_the_connection(scene):

@@ -148,9 +148,14 @@ Test(memcached_protocol, an_error_is_never_a_miss_or_a_success)
     cr_expect(kit.is_closed);
     connect_client();
     server_reply = OOM;
-    expect_text("ms bad 0 q\r\n\r\n", "SERVER_ERROR OOM command not allowed when used memory > 'maxmemory'.\r\n");
+    expect_text("set bad 0 0 0 noreply\r\n\r\n", ""); /* MC.SET has deleted the old item itself. */
+    expect_text("ms bad 0 q MR\r\n\r\n", "SERVER_ERROR OOM command not allowed when used memory > 'maxmemory'.\r\n");
     cr_expect_str_eq(last_command, "MC.DELETE|bad|"); /* The old item is still there, so this error is no refusal. */
     expect_text("add bad 0 0 0\r\n\r\n", "SERVER_ERROR out of memory storing object\r\n");
+    server_reply = "-OOM not enough free memory\r\n";
+    expect_text("set bad 0 0 0\r\n\r\n", "SERVER_ERROR OOM not enough free memory\r\n");
+    cr_expect_str_eq(last_command, "MC.DELETE|bad|");
+    server_reply = OOM;
     server_reply = OK;
     expect_text("get bad\r\n",
                 "SERVER_ERROR unexpected reply: the two memcached plugins must have the same version\r\n");
