@@ -37,7 +37,8 @@ def test_commands_of_the_official_image(engine, image):
             port = int(docker("port", name, "11211").rpartition(":")[2])
             assert until(lambda: response(port, request), f"a response from {words}").startswith(expected)
             assert docker("exec", name, "id", "-u") != "0"
-            assert "STAT pid" in docker("exec", name, "sh", "-c", "echo stats | timeout 20 nc 127.0.0.1 11211")
+            stats = docker("exec", name, "sh", "-c", "echo stats | timeout 20 nc 127.0.0.1 11211")
+            assert ("CLIENT_ERROR unauthenticated" if "-Y" in " ".join(words) else "STAT pid") in stats
             assert docker("exec", name, "sh", "-c", "nc -z 127.0.0.1 11211 && ! nc -z 127.0.0.1 1 && echo ok") == "ok"
             docker("stop", name)  # Docker kills a container after 10 s.
             assert inspect(name, ".State.ExitCode") == 0

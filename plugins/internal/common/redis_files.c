@@ -16,7 +16,7 @@
 
 #define BLOCK_BYTES 65536
 #define LINE_BYTES 100
-#define HEAD_BYTES 256
+#define AUX_FIELDS_BYTES 256
 
 static int fail_to_access(const char *name, struct error *error)
 {
@@ -170,7 +170,7 @@ int redis_files_classify(struct loom_slice record, const char *name, struct text
 
 bool redis_files_head_has(const char *name, const char *text)
 {
-    char head[HEAD_BYTES];
+    char head[AUX_FIELDS_BYTES];
     ssize_t n = disk_read_file(disk_real(), ".", name, head, sizeof head);
 
     return n > 0 && memmem(head, (size_t)n, text, strlen(text)) != NULL;

@@ -52,8 +52,8 @@ int redis_files_classify(struct loom_slice record, const char *name, struct text
 
 /* redis_files_head_has() searches the auxiliary fields that name the author of an RDB file. */
 bool redis_files_head_has(const char *name, const char *text);
-/* redis_files_is_empty() returns true for an empty file that is no part of an AOF. It is no restore,
- * but the trace of a command such as redis-cli --rdb - >dump.rdb. */
+/* redis_files_is_empty() returns true for an empty file that is no part of an AOF. It is no
+ * restore, but the trace of a command such as redis-cli --rdb - >dump.rdb. */
 bool redis_files_is_empty(const char *name);
 
 /* redis_files_mark() creates REDIS_REPLACEABLE in a data directory, and redis_files_unmark()

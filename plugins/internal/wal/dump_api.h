@@ -31,9 +31,10 @@ struct checkpoint_service {
     /* open() prepares a standalone node, with or without a WAL. Call it in MODULE_OPEN. */
     int (*open)(struct server *server, struct error *error);
     /* read() passes the function libraries and then the unexpired keys of one instant to the
-     * reader, in any order of databases. It takes turns with the snapshots, and writes continue. When it returns 0, the WAL is
-     * on disk up to that instant.
-     * Errors: those of the callbacks. Another code if memory is lacking, a value is unreadable, or the reader has made writes wait too long.
+     * reader, in any order of databases. It takes turns with the snapshots, and writes continue.
+     * When it returns 0, the WAL is on disk up to that instant.
+     * Errors: those of the callbacks. Another code if memory is lacking, a value is unreadable, or
+     * the reader has made writes wait too long.
      * Thread: one thread of the caller, between MODULE_SERVE and MODULE_DETACH.
      * Cost: the memory of a snapshot, and a copy of the largest compressed string. */
     int (*read)(struct server *server, struct dump_reader *reader, struct error *error);

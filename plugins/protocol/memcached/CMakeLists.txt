@@ -1,1 +1,2 @@
-loomcache_add_plugin(protocol_memcached plugin.c binary.c follow_ups.c keys.c meta.c reply.c request.c stats.c text.c)
+loomcache_add_plugin(protocol_memcached plugin.c binary.c follow_ups.c keys.c meta.c
+    reply.c request.c stats.c text.c)

@@ -82,7 +82,7 @@ bool mc_has_removed(const struct mc_note *note, const struct mc_reply *reply)
            MC_BEGINS(reply->data, "OOM command not allowed ");
 }
 
-/* mc_follow_up_refusal() handles the reply to the deletion. If that has failed, its error stands. */
+/* mc_follow_up_refusal() reads the reply to the deletion. If that has failed, its error stands. */
 static void mc_follow_up_refusal(const struct mc_note *note, struct mc_reply *reply)
 {
     if (reply->outcome == MC_NO_MEMORY) reply->outcome = MC_FAILED;

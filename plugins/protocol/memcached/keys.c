@@ -1,9 +1,9 @@
-/* This file implements `me`, and the lists of keys: `lru_crawler metadump`, `lru_crawler mgdump` and
- * `stats cachedump`. All items are in the slab class 1.
+/* This file implements `me`, and the lists of keys: `lru_crawler metadump`, `lru_crawler mgdump`
+ * and `stats cachedump`. All items are in the slab class 1.
  *
- * A list is a chain of follow-ups, so it needs memory for one page at a time. Each page of SCAN leads
- * to an MC.GET for each of its keys, and then to the next page. That command does not count as an
- * access, and leaves out the keys that the user may not read. */
+ * A list is a chain of follow-ups, so it needs memory for one page at a time. Each page of SCAN
+ * leads to an MC.GET for each of its keys, and then to the next page. That command does not count
+ * as an access, and leaves out the keys that the user may not read. */
 #include <time.h>
 
 #include "memcached.h"

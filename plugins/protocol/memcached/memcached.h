@@ -98,8 +98,8 @@ struct mc_connection {
     int64_t retrieval_ttl_s;
     uint64_t skip_bytes;
     uint32_t n_logins; /* The logins that have been submitted, but not yet rendered. */
-    /* The keys of unrendered requests that may have a follow-up, whether one of them is a write, and the number
-     * of commands since the first of them (see follow_ups.c). */
+    /* The keys of unrendered requests that may have a follow-up, whether one of them is a write,
+     * and the number of commands since the first of them (see follow_ups.c). */
     struct mc_key_set awaited;
     bool awaits_write;
     uint32_t n_overtaking;

@@ -47,10 +47,12 @@ def test_keys_are_listed(start):
     assert all(abs(int(one[3]) - time.time()) < 100 for one in found)
 
     *lines, end = lines_of(node, "lru_crawler mgdump 3,1")
-    assert end == b"EN" and {base64.b64decode(line[3:-2]) if line.endswith(b" b") else line[3:] for line in lines} == keys
+    assert end == b"EN"
+    assert {base64.b64decode(line[3:-2]) if line.endswith(b" b") else line[3:] for line in lines} == keys
 
     assert stats_of(node, "items")["items:1:number"] == stats_of(node, "slabs")["1:used_chunks"] == str(len(keys))
-    assert [line[:4] for line in lines_of(node, "stats cachedump 1 200", "stats cachedump 2 0", "stats cachedump 1 1")] \
+    lines = lines_of(node, "stats cachedump 1 200", "stats cachedump 2 0", "stats cachedump 1 1")
+    assert [line[:4] for line in lines] \
         == [b"ITEM"] * 200 + [b"END", b"END", b"ITEM", b"END"]
     # A later write of the same pipeline does not change the list.
     *lines, end, flushed = lines_of(node, "stats cachedump 1 0", "flush_all")

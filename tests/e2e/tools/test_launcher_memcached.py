@@ -81,13 +81,15 @@ def test_options(scene):
 def test_refusals(scene):
     scene.file("empty", "\n"), scene.file("bad", "a:b\nsecret\n")
     for line, message in {
-            "-U 11211": "UDP is not supported", "-s socket -a 8": "invalid socket_mode", "-Z": "[tls]", "-e file": "warm restart",
+            "-U 11211": "UDP is not supported", "-s socket -a 8": "invalid socket_mode", "-Z": "[tls]",
+            "-e file": "warm restart",
             "-S": "MEMCACHED_SASL_PWDB", "-Y absent": "cannot open absent", "-Y empty": "at least one line",
             "-Y bad": "bad:2: expected USER:PASSWORD", "-B binary": "-B", "-m": "needs a value",
             "-o ssl_key=secret": "-o ssl_key: unsupported", "-o modern,ext_path=f:1G": "-o ext_path",
             "-m 1g": "-m: invalid", "-m 0": "-m: invalid",
             "'-m 64 -S'": "-m: invalid", "-q": "-q: unknown", "--sasl": "--sasl: unknown", "-p 70000": "-p: ",
-            "-p 0": "no client could connect", "-I 9999m": "-I: ", "-l 127.0.0.1:1,127.0.0.2": "different ports", "-l ''": "-l: "}.items():
+            "-p 0": "no client could connect", "-I 9999m": "-I: ",
+            "-l 127.0.0.1:1,127.0.0.2": "different ports", "-l ''": "-l: "}.items():
         done = run(scene, line)
         assert done.returncode == 1 and message in done.stderr and "secret" not in done.stderr, (line, done.stderr)
 

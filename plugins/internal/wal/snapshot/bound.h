@@ -11,7 +11,8 @@
  * - Obsolete segments are kept only while all segments together fit into four intervals.
  *
  * Writes never wait while snapshots fail or are disabled, while the disk is full, or while a dump
- * has the checkpoint. They also stop waiting for a snapshot that has made no progress for BOUND_STUCK_MS.
+ * has the checkpoint. They also stop waiting for a snapshot that has made no progress for
+ * BOUND_STUCK_MS.
  *
  * Thread: The caller holds the snapshotter's lock. The results are published in r->limits, which
  * any thread may read.
