@@ -17,7 +17,7 @@ static const struct trait added_flags[] = {
     {"allow_busy",
      "auth client|caching client|capa client|getname client|getredir client|id client|no-evict "
      "client|no-touch client|reply client|setinfo client|setname discard function|kill "
-     "function|stats hello multi quit reset script|kill select shutdown unwatch watch"},
+     "function|stats hello multi quit replconf reset script|kill select shutdown unwatch watch"},
     {"blocking",
      "wait waitaof"},
     {"loading",
@@ -31,7 +31,7 @@ static const struct trait added_flags[] = {
      "bgrewriteaof bgsave cluster|addslots cluster|addslotsrange cluster|bumpepoch "
      "cluster|delslots cluster|delslotsrange cluster|failover cluster|flushslots "
      "cluster|forget cluster|meet cluster|replicate cluster|saveconfig "
-     "cluster|set-config-epoch cluster|setslot replicaof save slaveof"},
+     "cluster|set-config-epoch cluster|setslot replicaof save slaveof sync"},
     {"no_mandatory_keys",
      "eval eval_ro evalsha evalsha_ro fcall fcall_ro"},
     {"no_multi",
