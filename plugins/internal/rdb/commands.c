@@ -68,15 +68,14 @@ static bool wait_for_dump(struct call *call, uint32_t purposes, uv_timer_cb poll
     return true;
 }
 
-/* end_wait() replies with `line`, which is an error if it begins with "ERR". It is NULL if the
- * request has no client any more. */
+/* end_wait() replies with `line`, which is an error if it begins with "ERR". */
 static void end_wait(struct waiter *w, const char *line)
 {
     struct reply reply = {0};
 
     reply_begin(&reply, 2, 0);
-    if (line != NULL && strncmp(line, "ERR", 3) == 0) reply_error(&reply, "%s", line);
-    else if (line != NULL) reply_simple(&reply, line);
+    if (strncmp(line, "ERR", 3) == 0) reply_error(&reply, "%s", line);
+    else reply_simple(&reply, line);
     saver_release(w->job);
     uv_close((uv_handle_t *)&w->timer, free_waiter);
     requests_answer(w->request, w->loop, &reply);
@@ -177,7 +176,7 @@ static void poll_shutdown(uv_timer_t *timer)
     }
     STORE_RELAXED(server->stop_save, 1);
     server_stop(server, "SHUTDOWN command");
-    end_wait(w, NULL);
+    end_wait(w, "OK"); /* The request has no client any more. */
 }
 
 bool rdb_run_shutdown(struct call *call, int32_t save, bool is_forced)
@@ -240,7 +239,7 @@ static bool continue_download(struct waiter *w)
     if (conn != NULL) requests_drop(conn);
     if (conn != NULL && is_healthy) conn_finish(conn);
     else if (conn != NULL) conn_close(conn, "the download was aborted");
-    end_wait(w, NULL);
+    end_wait(w, "OK"); /* The request has no client any more. */
     return false;
 }
 
