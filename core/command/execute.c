@@ -417,6 +417,7 @@ static bool deferred(struct executor *x, struct call *call, struct prepared *pre
     return true;
 }
 
+/* run_refused() follows a refusal for memory, and implements LOOM_CMD_SEES_REFUSAL. */
 __attribute__((cold, noinline)) static void run_refused(struct executor *x, const struct call *call)
 {
     struct reply discarded = {0};
@@ -508,13 +509,12 @@ __attribute__((no_stack_protector)) static void run_checked(struct executor *x, 
         return;
     }
     /* With a log, only the worker may run a refused command, and it repeats this check. */
-    if ((command->flags & COMMAND_GROWS) && mem_is_short() &&
-        !(x->hooks.propose != NULL && (command->properties & LOOM_CMD_SEES_REFUSAL)) &&
-        !admit_despite_shortage(call))
-        goto refused;
-    if (x->hooks.propose != NULL && deferred(x, call, prepared)) return;
-    if ((command->flags & COMMAND_GROWS) && !admit_call(call)) {
-    refused:
+    bool is_short = (command->flags & COMMAND_GROWS) && mem_is_short() &&
+                    !(x->hooks.propose != NULL && (command->properties & LOOM_CMD_SEES_REFUSAL)) &&
+                    !admit_despite_shortage(call);
+
+    if (!is_short && x->hooks.propose != NULL && deferred(x, call, prepared)) return;
+    if (is_short || ((command->flags & COMMAND_GROWS) && !admit_call(call))) {
         run_refused(x, call);
     } else if (prepared->hashed) {
         run_one_key(call, &prepared->key);

@@ -7,6 +7,7 @@ from kit.loomctl import answering, ctl, declined, rows, tool
 from kit.tier import on_disk
 from kit.unreplicated import LIBRARY
 from kit.until import until
+from kit.wire import command
 
 QUESTION = "cannot be undone"
 
@@ -20,6 +21,14 @@ def test_shutdown(scene):
     assert QUESTION in answering("y", node, "shutdown") and node.ended() == 0
     assert "warm restart" in ctl(scene.node(**on_disk(scene.directory / "tier")), "shutdown", "--dry-run")[0]
     assert QUESTION not in answering("no", empty, "shutdown") and empty.ended() == 0
+
+
+def test_shutdown_during_a_busy_script(scene):
+    node = scene.node(server__script_busy_after="1ms")
+    runner, observer = node.wire(), node.wire()
+    runner.send(command("EVAL", "while true do end", 0))
+    until(lambda: observer.ask("PING").startswith("BUSY"), "the script to be reported")
+    assert "shutting down" in ctl(node, "shutdown", "--yes")[0] and node.ended() == 0
 
 
 @pytest.mark.needs_wal

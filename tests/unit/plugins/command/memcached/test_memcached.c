@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/base/blob.h"
+#include "core/base/mem_limit.h"
 #include "plugins/command/memcached/item.h"
 #include "tests/unit/core/command/fixture.h"
 
@@ -168,6 +169,24 @@ Test(memcached, an_item_grows_only_within_the_memory_limit)
     cr_assert(n >= 2 && strncmp(f.text, "-OOM", 4) == 0, "%d: %s", n, f.text);
     snprintf(line, sizeof line, "*5\r\n:%d00000\r\n", 2 * n);
     cr_assert_eq(strncmp(fixture_say(&f, "MC.GET k NOVALUE"), line, strlen(line)), 0, "%s", f.text);
+}
+
+Test(memcached, a_set_that_is_refused_for_memory_deletes_the_old_item)
+{
+    static char data[2 << 20];
+    const struct loom_slice set[] = {{"MC.SET", 6}, {"k", 1}, {data, sizeof data}, {"0", 1}, {"0", 1}};
+
+    FIXTURE_STEPS(&f, {"MC.SET k old 0 0", OK});
+    cr_assert_eq(strncmp(fixture_run(&f, 5, set, NULL), "-OOM", 4), 0, "%s", f.text);
+    FIXTURE_STEPS(&f, {"MC.GET k", NIL}, {"MC.SET k old 0 0", OK});
+    mem_limit_set(1, 0);
+    cr_assert_eq(strncmp(fixture_say(&f, "MC.SET k new 0 0"), "-OOM", 4), 0, "%s", f.text);
+    mem_limit_set(0, 0);
+    /* A transaction that is refused as a whole changes nothing. */
+    FIXTURE_STEPS(&f, {"MC.GET k", NIL}, {"MC.SET k old 0 0", OK}, {"MULTI", OK});
+    fixture_run(&f, 5, set, NULL);
+    cr_assert_eq(strncmp(fixture_say(&f, "EXEC"), "-OOM", 4), 0, "%s", f.text);
+    FIXTURE_STEPS(&f, {"MC.GET k", ITEM(BULK("3", "old"), "0")});
 }
 
 /* is_adopted() stores an item from a blob with a gap, and returns true if the store has kept that blob. */
