@@ -1090,6 +1090,8 @@ pub struct loom_protocol_ops {
     pub required_command: *const c_char,
     pub init: Option<unsafe extern "C" fn(this: *mut c_void, host: *const loom_host) -> c_int>,
     pub fini: Option<unsafe extern "C" fn(this: *mut c_void)>,
+    pub refuse: Option<unsafe extern "C" fn(this: *const c_void, state: *mut c_void,
+        head: loom_slice, requests: *mut loom_requests)>,
 }
 record!(loom_protocol_ops, struct_size);
 

@@ -77,7 +77,7 @@ static void memcached_kit_submit(struct loom_requests *requests, uint32_t argc, 
 
     memcached_kit_expect(++kit->n_submits <= LOOM_PROTOCOL_SUBMITS_MAX, "too many submits");
     if (!kit->is_closed) memcached_kit_queue(kit, argc, argv, note);
-    for (unsigned n = 0; kit->queue != NULL; n++) {
+    for (unsigned n = 0; kit->queue != NULL && !kit->delays_replies; n++) {
         struct memcached_kit_response *r = kit->queue;
 
         kit->queue = r->next;

@@ -25,6 +25,7 @@ struct memcached_kit {
     uint64_t notes_hash;                      /* A hash of all notes so far. */
     uint32_t n_submits;                       /* The calls of submit() by the latest parse(). */
     bool is_closed;
+    bool delays_replies; /* While the test sets it, nothing is rendered. */
     void *self, *state;
 };
 

@@ -63,6 +63,7 @@ static void protocol_free(struct conn *conn)
 
     reply_free(&t->input);
     reply_free(&t->notes);
+    reply_free(&t->large_head);
     follow_ups_free(t);
     mem_free(MEM_CONN, t);
 }

@@ -61,7 +61,9 @@ struct protocol_conn {
     struct conn_protocol head; /* This member must be first, because protocol_conn_of() casts it. */
     const struct protocol_port *port;
     struct protocol_buffers *buffers;
-    struct reply input, notes;              /* These two replies serve as queues of bytes. */
+    struct reply input, notes; /* These two replies serve as queues of bytes. */
+    /* The beginning of the request in conn->pending. Without that, the request must be refused. */
+    struct reply large_head;
     struct protocol_follow_ups *follow_ups; /* It is usually NULL. */
     bool is_waiting; /* True if `input` is parsed only after all notes have been rendered. */
     bool is_paused;  /* True if reading has stopped for that wait. */

@@ -127,6 +127,28 @@ static void protocol_run_batch(struct protocol_batch *b)
     attribution_n_returns++;
 }
 
+/* protocol_refuse() lets the plugin answer the request that has made the batch fail. */
+static __attribute__((cold)) void protocol_refuse(struct protocol_batch *b, struct loom_slice head)
+{
+    struct protocol_conn *t = protocol_conn_of(b->conn);
+    const struct protocol_port *port = t->port;
+
+    if (port->ops->refuse == NULL || head.len == 0 || t->notes.failed) return;
+    protocol_run_batch(b);
+    const size_t note_bytes = t->notes.bytes;
+
+    b->has_failed = false;
+    b->input = slice_of(NULL, 0); /* Every argument is copied. */
+    b->blob = NULL;
+    b->n_submits = 0;
+    b->public.has_unrendered = false;
+    b->public.is_authenticated = b->conn->session.authenticated;
+    SLOW_CALL(port->ops->refuse(port->instance->self, t->state, head, &b->public));
+    if (b->fault != NULL || b->has_failed) b->n = 0, t->notes.bytes = note_bytes;
+    protocol_run_batch(b);
+    b->has_failed = true;
+}
+
 /* protocol_call_parse() returns the result of parse(), or -1 if that has failed or broken a rule.
  * Nothing that such a call has submitted is executed or answered. */
 static int64_t protocol_call_parse(struct protocol_batch *b, struct loom_slice input)
@@ -150,6 +172,7 @@ static int64_t protocol_call_parse(struct protocol_batch *b, struct loom_slice i
     if (b->fault == NULL && !b->has_failed) return n;
     b->n = n_commands;
     t->notes.bytes = note_bytes;
+    if (b->fault == NULL) protocol_refuse(b, input);
     return -1;
 }
 
@@ -219,6 +242,19 @@ static void protocol_keep_only(struct reply *kept, struct loom_slice rest)
     *kept = smaller;
 }
 
+/* protocol_refuse_large() discards the input after a large request has lost its blob. It returns
+ * true while follow-ups delay the refusal. */
+static bool protocol_refuse_large(struct protocol_batch *b, struct loom_slice *input)
+{
+    struct protocol_conn *t = protocol_conn_of(b->conn);
+
+    input->len = 0;
+    if (t->is_waiting && t->large_head.bytes != 0) return true;
+    b->has_failed = true;
+    protocol_refuse(b, slice_of(t->large_head.at, t->large_head.bytes));
+    return false;
+}
+
 /* protocol_receive_large() moves input into the blob of a large request, and executes the request
  * once it is complete. It returns false if the connection must close. */
 static bool protocol_receive_large(struct protocol_batch *b, struct loom_slice *input)
@@ -228,8 +264,8 @@ static bool protocol_receive_large(struct protocol_batch *b, struct loom_slice *
     enum resp_result result =
         resp_parse(&conn->loop->batch, &conn->pending, &protocol_limits, input, &whole);
 
-    b->has_failed = result == RESP_NOMEM;
-    if (result != RESP_COMMAND) return result == RESP_MORE;
+    if (result != RESP_COMMAND) return result == RESP_MORE || protocol_refuse_large(b, input);
+    reply_free(&protocol_conn_of(conn)->large_head);
     const struct loom_slice request = whole.argv[0];
 
     /* The command may overwrite or free the bytes around its argument, so all others are copied. */
@@ -248,18 +284,24 @@ static bool protocol_receive_large(struct protocol_batch *b, struct loom_slice *
 
 /* protocol_begin_large() moves the incomplete request *input into a blob, if parse() has announced
  * that it is large. The connection then reads the rest directly into the blob, and waits for memory
- * like a RESP client. It returns false if memory ran out. */
+ * like a RESP client. It returns false if the connection must close. */
 static bool protocol_begin_large(struct protocol_batch *b, struct loom_slice *input)
 {
     struct conn *conn = b->conn;
     uint64_t missing = b->public.missing_bytes;
     uint64_t most = LOAD_RELAXED(conn->loop->server->limits.query_buffer_max);
 
-    if (missing == 0 || missing > most || input->len + missing > most ||
-        input->len + missing < protocol_limits.big_bulk_bytes || !conn->session.authenticated)
+    if (missing == 0 || !conn->session.authenticated ||
+        (missing <= most && input->len + missing < protocol_limits.big_bulk_bytes))
         return true;
-    b->has_failed = !resp_expect(&conn->pending, input->len + missing, input->len);
-    return !b->has_failed && protocol_receive_large(b, input);
+    b->has_failed = missing > most || input->len + missing > most ||
+                    !resp_expect(&conn->pending, input->len + missing, input->len);
+    if (b->has_failed) {
+        protocol_refuse(b, *input);
+        return false;
+    }
+    reply_raw(&protocol_conn_of(conn)->large_head, input->data, BLOB_AT_HAND_BYTES);
+    return protocol_receive_large(b, input);
 }
 
 /* protocol_parse_buffered() is protocol_parse_all() for the kept input, followed by the new input.
@@ -269,6 +311,8 @@ static bool protocol_parse_buffered(struct protocol_batch *b, struct loom_slice 
     struct protocol_conn *t = protocol_conn_of(b->conn);
     struct reply *kept = &t->input;
 
+    if (b->conn->pending == NULL && t->large_head.bytes != 0)
+        return protocol_refuse_large(b, &input);
     if (b->conn->pending != NULL && !protocol_receive_large(b, &input)) return false;
     bool is_kept = reply_waiting(kept) != 0;
 

@@ -2,7 +2,8 @@
  *
  * - If a read-only mg finds a stale item without a lease, it is repeated as a write that takes it.
  * - If a refused item has left its old value, that value is deleted. MC.SET does so itself when the
- *   data are at their limit, so a plain set expects no follow-up, and makes nothing wait.
+ *   data are at their limit, so a plain set expects no follow-up, and makes nothing wait. If it
+ *   needs one after all, and a read has overtaken it, the connection ends before that response.
  *
  * Such a follow-up runs after the requests that have been parsed meanwhile, whose replies are kept
  * until then. So only a limited number of them is parsed, and a request with the same key waits if
@@ -10,6 +11,8 @@
 #include "memcached.h"
 
 #define OVERTAKING_MAX 256u
+/* Redis' error for data at their limit. Other errors with the code OOM concern the process. */
+#define DATA_LIMIT_ERROR "OOM command not allowed "
 
 static inline uint32_t mc_key_bit(struct loom_slice key)
 {
@@ -49,7 +52,7 @@ bool mc_follow_ups_allow_parsing(struct mc_request *r)
     if (r->host->has_unrendered) return !(r->host->waits = c->n_overtaking >= OVERTAKING_MAX);
     c->awaited = (struct mc_key_set){};
     c->n_overtaking = 0;
-    c->awaits_write = false;
+    c->awaits_write = c->removes_late = false;
     return true;
 }
 
@@ -68,8 +71,10 @@ bool mc_must_wait(struct mc_request *r, bool writes, struct loom_slice key)
 
 void mc_follow_ups_note_store(struct mc_request *r, struct loom_slice key)
 {
-    r->note.status = MC_IS(r->argv[0], "MC.SET");
-    if (r->note.status) return;
+    if (MC_IS(r->argv[0], "MC.SET")) {
+        r->note.status = MC_PLAIN_SET;
+        return;
+    }
     mc_key_set_add(&r->connection->awaited, key);
     r->connection->awaits_write = true;
 }
@@ -78,8 +83,20 @@ bool mc_has_removed(const struct mc_note *note, const struct mc_reply *reply)
 {
     if (note->action == MC_DO_REFUSE)
         return (note->bits & MC_REMOVES) && reply->outcome == note->status;
-    return (note->bits & MC_REMOVES) && note->status == 1 && reply->outcome == MC_NO_MEMORY &&
-           MC_BEGINS(reply->data, "OOM command not allowed ");
+    return (note->bits & MC_REMOVES) && note->status == MC_PLAIN_SET &&
+           reply->outcome == MC_NO_MEMORY && MC_BEGINS(reply->data, DATA_LIMIT_ERROR);
+}
+
+bool mc_may_be_outdated(const struct mc_connection *connection, const struct mc_note *note,
+                        const struct mc_reply *reply)
+{
+    bool has_key = note->key_len > 0 && !(note->bits & MC_BASE64);
+
+    return reply->outcome == MC_DONE &&
+           (note->action == MC_DO_GET || note->action == MC_DO_TOUCH ||
+            note->action == MC_DO_INCR || note->action == MC_DO_DECR) &&
+           mc_key_set_has(&connection->awaited,
+                          loom_slice_of(has_key ? note->text : NULL, note->key_len));
 }
 
 /* mc_follow_up_refusal() reads the reply to the deletion. If that has failed, its error stands. */
@@ -98,6 +115,10 @@ static void mc_follow_up_removal(struct mc_request *r, const struct loom_respons
     if (reply->outcome != MC_NO_MEMORY || mc_has_removed((const void *)response->note.data, reply))
         return;
     memcpy(&r->note, response->note.data, response->note.len);
+    if (r->note.status == MC_PLAIN_SET) {
+        mc_key_set_add(&r->connection->awaited, key);
+        r->connection->removes_late = true;
+    }
     r->note.action = MC_DO_REFUSE;
     r->note.status = MC_NO_MEMORY;
     mc_command(r, MC_WORD("MC.DELETE"), key);

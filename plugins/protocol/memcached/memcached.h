@@ -66,13 +66,15 @@ enum mc_note_bit {
     MC_MAY_LEASE = 128 /* The read becomes a write if it finds a stale item without a lease. */
 };
 
+#define MC_PLAIN_SET 1 /* The status of a note with MC_REMOVES whose command is MC.SET. */
+
 /* Only the used part of `text` is submitted. It holds the key, and then bytes that depend on the
  * form: a prepared response, or the flags that a meta command returns. */
 struct mc_note {
     uint8_t form, action, bits, key_len;
     uint8_t opcode; /* The binary opcode, or the second letter of a meta command. */
     /* The status of a prepared binary response, the outcome for MC_DO_REFUSE, the group for
-     * MC_DO_STATS, the format of a list of keys, the earlier attempts of an mg, or 1 for MC.SET. */
+     * MC_DO_STATS, the format of a list of keys, the earlier attempts of an mg, or MC_PLAIN_SET. */
     uint8_t status;
     uint16_t text_len;
     union {
@@ -103,6 +105,7 @@ struct mc_connection {
     struct mc_key_set awaited;
     bool awaits_write;
     uint32_t n_overtaking;
+    bool removes_late; /* Reads may have overtaken the removal of a key in `awaited`. */
 
     /* These fields belong to the renderers. */
     uint32_t stripe;      /* The connection's part of the statistics. */
@@ -282,6 +285,10 @@ void mc_key_set_add(struct mc_key_set *set, struct loom_slice key);
 
 /* mc_has_removed() returns true if the reply means that a refused item has left no old value. */
 bool mc_has_removed(const struct mc_note *note, const struct mc_reply *reply);
+/* mc_may_be_outdated() returns true, while removes_late is set, if the reply may describe a value
+ * that an earlier request has removed. */
+bool mc_may_be_outdated(const struct mc_connection *connection, const struct mc_note *note,
+                        const struct mc_reply *reply);
 /* mc_follow_up() returns true if it has submitted a follow-up that responds instead of this note.
  * For MC_DO_REFUSE, it turns *reply into the error that the client gets. */
 bool mc_follow_up(struct mc_request *r, const struct loom_response *response,

@@ -30,6 +30,34 @@ static int64_t mc_plugin_parse(const void *self, void *state, struct loom_slice 
     return n;
 }
 
+/* This is a host that passes on only the refusal of an item. */
+struct mc_refusing_host {
+    struct loom_requests public; /* This member must be first: mc_plugin_pass_refusal() casts it. */
+    struct loom_requests *real;
+};
+
+static void mc_plugin_pass_refusal(struct loom_requests *requests, uint32_t argc,
+                                   const struct loom_slice *argv, struct loom_slice note)
+{
+    struct loom_requests *real = ((struct mc_refusing_host *)(void *)requests)->real;
+
+    if (((const struct mc_note *)(const void *)note.data)->action == MC_DO_REFUSE)
+        real->submit(real, argc, argv, note);
+}
+
+/* An item that the host cannot accept is treated like one above max_item_size. */
+static void mc_plugin_refuse(const void *self, void *state, struct loom_slice head,
+                             struct loom_requests *requests)
+{
+    struct mc_settings settings = *(const struct mc_settings *)self;
+    struct mc_refusing_host host = {
+        {sizeof host.public, requests->is_authenticated, .submit = mc_plugin_pass_refusal},
+        requests};
+
+    settings.max_item_bytes = 0;
+    mc_plugin_parse(&settings, state, head, &host.public);
+}
+
 /* mc_plugin_render_stats() handles the replies for `stats`. It returns false for an error that the
  * form must render. */
 static bool mc_plugin_render_stats(const struct mc_settings *settings,
@@ -101,6 +129,10 @@ static void mc_plugin_render(const void *self, void *state, const struct loom_re
     if (note->action == MC_DO_IGNORE) return;
     mc_request_init(&r, self, connection, response->follow_ups);
     mc_reply_read(response, note, &reply);
+    if (connection->removes_late && mc_may_be_outdated(connection, note, &reply)) {
+        response->disconnect(response, MC_WORD("a read has overtaken a set that lacked memory"));
+        return;
+    }
     if ((note->bits >= MC_REMOVES || note->action == MC_DO_REFUSE) &&
         mc_follow_up(&r, response, &reply))
         return;
@@ -136,6 +168,7 @@ static const struct loom_protocol_ops ops = {
     .render = mc_plugin_render,
     .refusal = "ERROR Too many open connections\r\n",
     .required_command = "mc.get",
+    .refuse = mc_plugin_refuse,
 };
 
 #ifndef LOOM_VERSION /* This plugin also builds outside the source tree. */

@@ -1,4 +1,6 @@
 """This suite tests that a refused write never leaves a memcached client with stale data, even with noreply."""
+import contextlib
+import socket
 import struct
 
 import pytest
@@ -114,3 +116,21 @@ def test_a_set_with_huge_numbers_is_not_refused(scene):
     """Applications pass milliseconds as the expiry time by mistake."""
     requests = text(b"set k 4294967303 1800000000000 %d noreply", b"new") + b"get k\r\n"
     assert responses_at(scene.node(**section()).memcached_port, requests) == b"VALUE k 7 3\r\nnew\r\nEND\r\n"
+
+
+@pytest.mark.parametrize("limit, size", [({"server__bulk_max": "1MiB"}, 2 << 20),
+                                         ({"server__query_buffer_max": "1MiB"}, 2 << 20),
+                                         ({"server__process_memory_max": "96MiB"}, 90 << 20)],
+                         ids=["bulk_max", "query_buffer_max", "process_memory_max"])
+def test_a_set_that_cannot_be_received_removes_the_old_value(scene, limit, size):
+    node = scene.node(**section(), protocol_DOT_memcached__max_item_size="128MiB", **limit)
+    port, data = node.memcached_port, bytes(size)
+    for request, is_kept in ((text(b"set k 0 0 %d noreply", data), False), (text(b"ms k %d", data), False),
+                             (b"md l I q\r\nmg l\r\n" + text(b"set k 0 0 %d", data), False),
+                             (binary("setq", data), False), (text(b"add k 0 0 %d noreply", data), True)):
+        responses_at(port, text(b"set k 0 0 %d", b"old") + text(b"set l 0 0 %d", b"leased"))
+        with socket.create_connection(("127.0.0.1", port)) as connection, contextlib.suppress(ConnectionError):
+            connection.sendall(request)
+            while connection.recv(4096):
+                pass
+        assert responses_at(port, b"mg k\r\n") == (b"HD\r\n" if is_kept else b"EN\r\n"), request[:20]

@@ -135,6 +135,13 @@ struct loom_protocol_ops {
 
     /* [init] fini() releases the instance after all connections have closed. */
     void (*fini)(void *self);
+
+    /* refuse() is called for a request that the host cannot accept, because it exceeds the memory
+     * or a limit such as server.bulk_max. `head` is its beginning, and may be only the first 4 KiB.
+     * The plugin may submit an error, or commands that clean up. parse() is not called again, and
+     * the connection closes after the last response. Thread: as for parse(). */
+    void (*refuse)(const void *self, void *state, struct loom_slice head,
+                   struct loom_requests *requests);
     /* --- 1.0 --- */
 };
 

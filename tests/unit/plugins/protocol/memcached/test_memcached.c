@@ -155,10 +155,28 @@ Test(memcached_protocol, an_error_is_never_a_miss_or_a_success)
     server_reply = "-OOM not enough free memory\r\n";
     expect_text("set bad 0 0 0\r\n\r\n", "SERVER_ERROR OOM not enough free memory\r\n");
     cr_expect_str_eq(last_command, "MC.DELETE|bad|");
-    server_reply = OOM;
     server_reply = OK;
     expect_text("get bad\r\n",
                 "SERVER_ERROR unexpected reply: the two memcached plugins must have the same version\r\n");
+}
+
+/* The set is refused for the memory of the process, so only a follow-up removes the old item. */
+Test(memcached_protocol, no_read_shows_the_item_that_a_late_removal_deletes)
+{
+    const char *const reads[] = {"get other\r\n", "get bad\r\n", "mg bad v\r\n", "incr bad 1\r\n"};
+
+    for (size_t i = 0; i < sizeof reads / sizeof *reads; i++) {
+        connect_client();
+        expect_text("set other 0 0 1\r\n1\r\n", "STORED\r\n");
+        kit.delays_replies = true;
+        server_reply = "-OOM not enough free memory\r\n";
+        expect_text("set bad 0 0 0 noreply\r\n\r\n", "");
+        kit.delays_replies = false;
+        server_reply = ARRAY("2") BULK("1", "1") INT("0");
+        kit.output.len = 0;
+        memcached_kit_send(&kit, reads[i], strlen(reads[i]), 100);
+        cr_expect_eq(kit.output.len == 0 && kit.is_closed, i > 0, "%s", reads[i]);
+    }
 }
 
 Test(memcached_protocol, meta_commands)
