@@ -321,8 +321,8 @@ int tier_moved(const struct loom_host *host, const struct loom_storage_io *from,
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
-/* tick_backend() runs the backend's periodic maintenance and gradually restores a lowered capacity.
- * It returns true if the backend has more work. */
+/* tick_backend() gradually restores a lowered capacity, retries after a failed write, and runs the
+ * backend's periodic maintenance. It returns true if the backend has more work. */
 static bool tick_backend(struct tier *tier, uint64_t now_ms)
 {
     int64_t most = (int64_t)tier->settings.max_stored_bytes;
@@ -333,7 +333,8 @@ static bool tick_backend(struct tier *tier, uint64_t now_ms)
         STORE_RELAXED(tier->capacity_bytes, bytes < most ? bytes : most);
         tier->shrunk_ms = now_ms;
     }
-    /* Otherwise only a write would end the failure, and none may be due after keys were deleted. */
+    tier_retry_write(tier, clock_unix_ms());
+    /* After keys were deleted, there may be no value left to retry with. */
     if (tier->counts.write_failure == LOOM_E_NOSPACE &&
         LOAD_RELAXED(tier->stored_bytes) < tier->capacity_bytes / 2 &&
         now_ms >= LOAD_RELAXED(tier->paused_until_ms) + REGROW_MS + PAUSE_MS) {

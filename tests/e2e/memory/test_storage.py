@@ -13,6 +13,7 @@ from kit import valkey
 from kit.cluster import Cluster, lead
 from kit.durable import Durable, ask_all, save
 from kit.loomctl import ctl
+from kit.modes import in_memory, on, with_a_wal
 from kit.small_disk import MIB, SmallDisk
 from kit.tier import BACKENDS, MEMORY, Moody, fill, on_disk, present, value
 from kit.until import until
@@ -135,6 +136,23 @@ def test_a_full_disk_is_no_longer_reported_when_nothing_must_be_written(scene):
         until(lambda: wire.info()["storage_failing"] == 1, "the failure")
         assert wire.ask("FLUSHALL") == "OK"
         until(lambda: wire.info()["storage_failing"] == 0, "the failure to end")
+
+
+@on(in_memory, slow=[with_a_wal])
+def test_a_failure_ends_although_no_memory_is_short(start, scene):
+    moody = Moody(scene)
+    wire = start(**moody.options).wire()
+    moody.become("put_fails")
+    fill(wire, range(3000))
+    until(lambda: wire.info()["storage_failing"] == 1, "the failure")
+    wire.ask("DEL", *range(2900))
+    fill(wire, range(100))
+    n_errors = wire.info()["storage_write_errors"]
+    until(lambda: wire.info()["storage_write_errors"] > n_errors + 1, "further attempts")
+    assert wire.info()["storage_failing"] == 1
+    moody.calm()
+    until(lambda: wire.info()["storage_failing"] == 0, "the failure to end")
+    assert present(wire, range(100)) == list(range(100))
 
 
 @pytest.mark.slow
