@@ -198,7 +198,9 @@ def test_a_script_never_reads_a_later_time_than_its_own(scene, pauses):
 def test_a_killed_script_does_not_run_again(scene, pauses):
     node = start(scene, "memory", env=pauses.env)
     runner, other, _ = on_each_thread(node)
-    spins = "local t = os.clock() while os.clock() < t + .05 do end"
+    # SCRIPT KILL sees a script that has polled twice, 2 ms apart. GETRANGE polls without waiting for a timer.
+    polls = "redis.call('getrange', KEYS[1], 0, 0)"
+    spins = f"{polls} local t = os.clock() while os.clock() < t + .003 do end {polls}"
     with pauses.at(PAUSE):
         runner.send(command("EVAL", f"redis.call('time') redis.call('incr', KEYS[1]) {spins} {PAUSES} "
                                     f"return redis.call('get', '{HIGH}')", 1, LOW))

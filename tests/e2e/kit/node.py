@@ -3,7 +3,6 @@ import contextlib
 import os
 import pathlib
 import signal
-import socket
 import subprocess
 import threading
 import urllib.error
@@ -139,9 +138,10 @@ class Node:
         lines = [line for line in page.splitlines() if line and not line.startswith("#")]
         return {line.rsplit(" ", 1)[0]: float(line.rsplit(" ", 1)[1]) for line in lines}
 
-    def listens(self):
+    def listens(self, path=None):
+        """Tries the client port, or the Unix socket at `path`, whose file exists before it accepts connections."""
         try:
-            socket.create_connection(("127.0.0.1", self.port), 5).close()
+            Wire(path or self.port, limit_s=5).close()
             return True
-        except ConnectionRefusedError:
+        except (ConnectionRefusedError, FileNotFoundError):
             return False

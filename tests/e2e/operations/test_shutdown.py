@@ -212,7 +212,7 @@ def test_no_client_connects_after_the_last_accept(scene, pauses):
 
 def test_a_long_backlog_is_served(scene):
     """The node accepts fewer connections at a time than the kernel queues."""
-    node = scene.node(server__bind="127.0.0.1", server__backlog=1024)
+    node = scene.node(server__bind="127.0.0.1", server__backlog=1024, shutdown__drain="1min")
     with contextlib.ExitStack() as stack:
         node.pause()
         wires = [stack.enter_context(node.wire()) for _ in range(900)]

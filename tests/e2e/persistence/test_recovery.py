@@ -78,7 +78,7 @@ def test_an_empty_node_delays_its_first_replies(scene):
     """The slow disk makes the recovery outlast the delay that applies to a node with data."""
     switch, path = scene.file("slow", ""), scene.directory / "s"
     node = Durable(scene, server__admin_socket=path).start(wait=False, env=preloaded(sync_slow=switch))
-    until(lambda: path.exists() and node.listens(), "the listeners")
+    until(lambda: node.listens(path) and node.listens(), "the listeners")
     with node.wire() as wire, Wire(path) as local:
         wire.send(command("PING"))
         local.send(command("GET", "a"))
