@@ -62,7 +62,8 @@ struct protocol_conn {
     const struct protocol_port *port;
     struct protocol_buffers *buffers;
     struct reply input, notes; /* These two replies serve as queues of bytes. */
-    /* The beginning of the request in conn->pending. Without that, the request must be refused. */
+    /* The beginning of the large request that conn->pending receives. If conn->pending is NULL,
+     * the request could not be received, and its refusal is still due. */
     struct reply large_head;
     struct protocol_follow_ups *follow_ups; /* It is usually NULL. */
     bool is_waiting; /* True if `input` is parsed only after all notes have been rendered. */
