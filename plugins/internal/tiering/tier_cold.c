@@ -493,16 +493,6 @@ bool tier_balance(struct tier *tier, uint64_t now_ms)
     return n_steps >= STEPS_PER_CALL;
 }
 
-void tier_retry_write(struct tier *tier, uint64_t now_ms)
-{
-    if (LOAD_RELAXED(tier->counts.write_failure) == 0 || LOAD_RELAXED(tier->writing_bytes) > 0 ||
-        !may_demote(tier))
-        return;
-    struct partition *p = hottest(tier->store, &(struct partition_set){{0}});
-
-    if (partition_lock_or_skip(p, now_ms)) demote_some(tier, p);
-}
-
 /* A write from the Raft log has no client that could be throttled, so the applying thread waits for
  * the tier's writer instead. Recovery delays no client, so it waits for up to storage.timeout. It
  * would otherwise outrun a slow backend, and run out of memory. */

@@ -87,6 +87,8 @@ struct tier {
     /* Only the writer thread uses the following members. */
     struct drops retired; /* Locations released in the previous generation. */
     uint64_t shrunk_ms;
+    uint64_t failed_ms; /* The time and the size of the last value that could not be written. */
+    uint32_t failed_bytes;
     bool may_save;
 
     uint32_t n_threads;
@@ -139,9 +141,6 @@ void cold_repair(struct partition *p, loom_entry *e, struct blob *value);
 /* tier_balance() does a bounded step of demoting entries. Unless the store is logged, it also
  * evicts surplus cold entries. The caller holds no lock. It returns true if more work remains. */
 bool tier_balance(struct tier *tier, uint64_t now_ms);
-/* tier_retry_write() demotes an entry after a failed write, even if no memory is short. Only a
- * write can show that the backend works again, and an idle node would otherwise make none. */
-void tier_retry_write(struct tier *tier, uint64_t now_ms);
 void tier_rebalance(struct store *store, uint64_t now_ms);
 int64_t tier_surplus_items(const struct store *store);
 /* tier_headroom_bytes() returns the amount of memory that the tier tries to keep free. */

@@ -1,6 +1,7 @@
 /* This file implements the tier's writer thread. It writes values to the storage backend and drops
  * the locations that no entry uses any more. */
 #include <string.h>
+#include <sys/param.h>
 
 #include "core/base/clock.h"
 #include "core/base/crc32c.h"
@@ -15,6 +16,8 @@
 #define PAUSE_MS 1000u /* Writes pause for this long after a failure. */
 /* Interval between attempts to use more space after the disk was full. */
 #define REGROW_MS 10000u
+#define PROBE_MS 5000u /* A failed backend is probed when nothing was written for this long. */
+#define PROBE_MAX_BYTES (1u << 20)
 
 struct tier_write {
     struct tier_write *next;
@@ -232,16 +235,11 @@ static size_t take_writes(struct tier *tier, struct tier_write *ret[TIER_BATCH])
     return n;
 }
 
-static void put_writes(struct tier *tier, struct tier_write *const *writes, size_t n)
+/* put_values() calls the backend and counts the results. It returns 0, or the last error. */
+static int put_values(struct tier *tier, struct loom_storage_io *const *all, size_t n)
 {
-    struct loom_storage_io *all[TIER_BATCH];
     int failure = 0;
 
-    for (size_t i = 0; i < n; i++) {
-        all[i] = &writes[i]->io;
-        ((struct label *)(void *)writes[i]->label)->crc =
-            crc32c(0, all[i]->value, all[i]->value_bytes);
-    }
     STORE_RELAXED(tier->writer_since_ms, clock_boot_ms());
     tier->ops->put(tier->instance->self, all, n);
     STORE_RELAXED(tier->writer_since_ms, 0);
@@ -252,17 +250,58 @@ static void put_writes(struct tier *tier, struct tier_write *const *writes, size
         }
         if (all[i]->result != 0) {
             failure = all[i]->result;
+            tier->failed_ms = clock_boot_ms();
+            tier->failed_bytes = all[i]->value_bytes;
             TIER_COUNT(tier, counts.n_write_errors, 1);
         } else {
             TIER_COUNT(tier, counts.n_writes, 1);
             TIER_COUNT(tier, counts.written_bytes, all[i]->value_bytes);
         }
     }
+    return failure;
+}
+
+static void put_writes(struct tier *tier, struct tier_write *const *writes, size_t n)
+{
+    struct loom_storage_io *all[TIER_BATCH];
+
+    for (size_t i = 0; i < n; i++) {
+        all[i] = &writes[i]->io;
+        ((struct label *)(void *)writes[i]->label)->crc =
+            crc32c(0, all[i]->value, all[i]->value_bytes);
+    }
+    int failure = put_values(tier, all, n);
+
     /* Pause before the failed entries become hot again, or they would be demoted again
      * immediately. */
     if (failure != 0) STORE_RELAXED(tier->paused_until_ms, clock_boot_ms() + PAUSE_MS);
     for (size_t i = 0; i < n; i++) finish_write(tier, writes[i]);
     check_batch(tier, failure);
+}
+
+/* probe_backend() writes and removes a value of zeros. Only a write can end a failure, and none is
+ * due while no memory is short. A probe that fails changes nothing: if it lowered the capacity, an
+ * idle node with a full disk would evict all its cold keys. */
+static void probe_backend(struct tier *tier)
+{
+    uint32_t bytes = MIN(tier->failed_bytes, PROBE_MAX_BYTES);
+    uint64_t needed_bytes =
+        (uint64_t)(LOAD_RELAXED(tier->stored_bytes) + tier_charge(tier, 0, bytes));
+
+    if (needed_bytes > tier->settings.max_stored_bytes) return;
+    char *zeros = mem_zalloc(MEM_BACKGROUND, sizeof(struct label) + bytes);
+    struct loom_storage_io probe = {.struct_size = sizeof probe,
+                                    .meta = zeros,
+                                    .meta_bytes = sizeof(struct label),
+                                    .value = zeros,
+                                    .value_bytes = bytes},
+                           *ios[] = {&probe};
+
+    if (zeros != NULL && put_values(tier, ios, 1) == 0) {
+        tier_release(tier, (struct drop){probe.location, probe.meta_bytes, bytes});
+        check_batch(tier, 0);
+    }
+    mem_free(MEM_BACKGROUND, zeros);
 }
 
 bool tier_write_step(struct tier *tier)
@@ -321,8 +360,8 @@ int tier_moved(const struct loom_host *host, const struct loom_storage_io *from,
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
-/* tick_backend() gradually restores a lowered capacity, retries after a failed write, and runs the
- * backend's periodic maintenance. It returns true if the backend has more work. */
+/* tick_backend() gradually restores a lowered capacity, probes a backend that has failed, and runs
+ * the backend's periodic maintenance. It returns true if the backend has more work. */
 static bool tick_backend(struct tier *tier, uint64_t now_ms)
 {
     int64_t most = (int64_t)tier->settings.max_stored_bytes;
@@ -333,8 +372,9 @@ static bool tick_backend(struct tier *tier, uint64_t now_ms)
         STORE_RELAXED(tier->capacity_bytes, bytes < most ? bytes : most);
         tier->shrunk_ms = now_ms;
     }
-    tier_retry_write(tier, clock_unix_ms());
-    /* After keys were deleted, there may be no value left to retry with. */
+    if (tier->counts.write_failure != 0 && now_ms >= tier->failed_ms + PROBE_MS)
+        probe_backend(tier);
+    /* After most keys were deleted, the node does not need the space that the disk lacks. */
     if (tier->counts.write_failure == LOOM_E_NOSPACE &&
         LOAD_RELAXED(tier->stored_bytes) < tier->capacity_bytes / 2 &&
         now_ms >= LOAD_RELAXED(tier->paused_until_ms) + REGROW_MS + PAUSE_MS) {

@@ -3,8 +3,10 @@
 The plugin tests/abi/fixtures/moody.c is the backend that fails on demand.
 """
 import contextlib
+import itertools
 import os
 import random
+import time
 
 import pytest
 from compare_redis import TYPES, Comparison
@@ -138,21 +140,42 @@ def test_a_full_disk_is_no_longer_reported_when_nothing_must_be_written(scene):
         until(lambda: wire.info()["storage_failing"] == 0, "the failure to end")
 
 
-@on(in_memory, slow=[with_a_wal])
-def test_a_failure_ends_although_no_memory_is_short(start, scene):
-    moody = Moody(scene)
-    wire = start(**moody.options).wire()
-    moody.become("put_fails")
-    fill(wire, range(3000))
-    until(lambda: wire.info()["storage_failing"] == 1, "the failure")
-    wire.ask("DEL", *range(2900))
-    fill(wire, range(100))
-    n_errors = wire.info()["storage_write_errors"]
-    until(lambda: wire.info()["storage_write_errors"] > n_errors + 1, "further attempts")
+def follows_a_pause(wire):
+    """Waits for the next write error, and returns true if it came too late to be a retry of a demotion."""
+    began, n_errors = time.monotonic(), wire.info()["storage_write_errors"]
+    until(lambda: wire.info()["storage_write_errors"] > n_errors, "a write error")
+    return time.monotonic() - began > 2
+
+
+@pytest.mark.slow
+@on(in_memory, with_a_wal)
+def test_an_idle_node_probes_a_full_disk_without_evicting(start, scene):
+    disk = SmallDisk(scene)
+    wire = start(**on_disk(disk.at / "values", storage__save_within=0)).wire()
+    fill(wire, range(5000))
+    present(wire, random.sample(range(5000), 5000))  # Evicting the coldest keys now frees no file.
+    disk.fill(leave=0)
+    more = (range(i, i + 10) for i in itertools.count(5000, 10))
+    until(lambda: fill(wire, next(more)) or wire.info()["storage_failing"], "the failure")
+    assert wire.ask("CONFIG", "SET", "maxmemory", 16 * MEMORY) == "OK"
+    until(lambda: follows_a_pause(wire), "a probe")
+    n_keys = wire.ask("DBSIZE")
     assert wire.info()["storage_failing"] == 1
+    disk.clear()
+    until(lambda: wire.info()["storage_failing"] == 0, "the failure to end")
+    assert wire.ask("DBSIZE") == n_keys > 1000
+
+
+@pytest.mark.slow
+def test_a_failure_ends_on_an_empty_node(scene):
+    moody = Moody(scene)
+    wire = scene.node(**moody.options).wire()
+    moody.become("put_fails")
+    fill(wire, range(1500))
+    until(lambda: wire.info()["storage_failing"] == 1, "the failure")
+    assert wire.ask("FLUSHALL") == "OK"
     moody.calm()
     until(lambda: wire.info()["storage_failing"] == 0, "the failure to end")
-    assert present(wire, range(100)) == list(range(100))
 
 
 @pytest.mark.slow
