@@ -386,7 +386,7 @@ static bool can_free(const struct pool_part *part, const struct quota *q)
 struct pool_search {
     struct partition_set empty; /* The partitions that have given no victim. */
     uint32_t n_declined;        /* The policies of this many of them have only keys in use. */
-    bool insists;               /* True once all have been asked, so that none may decline. */
+    uint32_t n_rounds;          /* How often all were asked. After two, none may decline. */
 };
 
 /* pick_part() returns the part in partitions [first, first + n) that should evict next, or NULL.
@@ -417,20 +417,20 @@ static struct pool_part *pick_part(const struct pool *pool, uint32_t first, uint
     }
     if (best == NULL) {
         if (search->n_declined == 0) return NULL;
-        *search = (struct pool_search){.insists = true};
+        *search = (struct pool_search){.n_rounds = search->n_rounds + 1};
         return pick_part(pool, first, n, by_bytes, search, now_ms, ret_n_victims);
     }
-    int64_t batch = LOAD_RELAXED(best->items.used) / REBALANCE_PARTS + 1;
-
-    *ret_n_victims = (uint32_t)MIN(batch, REBALANCE_VICTIMS);
+    *ret_n_victims =
+        (uint32_t)MIN(LOAD_RELAXED(best->items.used) / REBALANCE_PARTS + 1, REBALANCE_VICTIMS);
     return best;
 }
 
 static bool evict_for_pool(struct pool_part *part, struct pool_search *search, uint64_t now_ms)
 {
-    struct loom_evict_request request = {.struct_size = sizeof request, .items = 1};
+    struct loom_evict_request request = {
+        .struct_size = sizeof request, .items = 1, .was_declined = search->n_rounds > 0};
 
-    request.may_decline = !search->insists;
+    request.may_decline = search->n_rounds < 2;
     request.for_large_write = protected_keys_active(part->pool, now_ms);
     if (evict_one(part, &request)) return true;
     search->n_declined += request.declined;

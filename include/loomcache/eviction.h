@@ -144,10 +144,11 @@ struct loom_evict_request {
 
     /* If may_decline is true, a policy that has only new keys and keys in use may set `declined`
      * and return NULL. The host then takes the space from another partition. If all of them
-     * decline, it asks again without may_decline. */
+     * decline, it asks again with was_declined, and a third time without may_decline. */
     bool may_decline, declined;
     /* True if the space is for a large value, which is usually in another partition. */
     bool for_large_write;
+    bool was_declined; /* If true, offer a key whose last use was long ago. */
 
     /* The bytes and the entries that must still be freed in this partition. */
     uint64_t bytes, items;

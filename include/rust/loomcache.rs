@@ -858,6 +858,7 @@ pub struct loom_evict_request {
     pub may_decline: bool,
     pub declined: bool,
     pub for_large_write: bool,
+    pub was_declined: bool,
     pub bytes: u64,
     pub items: u64,
     pub new_hash: u64,

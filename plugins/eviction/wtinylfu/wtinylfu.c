@@ -289,6 +289,18 @@ static int64_t protected_size_max(const struct wtinylfu *w, const struct loom_ev
     return (int64_t)((WINDOW_SHARE_MAX - w->window.share) * (double)size);
 }
 
+/* idle_protected() returns the oldest protected entry if it has had no hit. A partition that gets
+ * no writes would otherwise keep its dead keys, while large values in use evict each other
+ * elsewhere. One hit ends the search, so a queue with frequent hits loses almost nothing. */
+static __attribute__((cold)) loom_entry *idle_protected(struct wtinylfu *w)
+{
+    loom_entry *e = queues_oldest(&w->queues, PROTECTED);
+
+    if (e == NULL || hits_of(e) == 0) return e;
+    move_hit(w, PROTECTED, e);
+    return NULL;
+}
+
 /* oldest_unused() returns the oldest entry outside the window that has had no hit lately, or NULL
  * if all entries are in the window. If it may decline, it also leaves the protected queue alone
  * while that is within its size. Each step of the scan corresponds to an earlier hit or miss, so
@@ -309,12 +321,13 @@ static loom_entry *oldest_unused(struct wtinylfu *w, const struct loom_evict_req
                        (q->lists[PROBATION].n == 0 && !may_decline);
 
         e = queues_oldest(q, demotes ? PROTECTED : PROBATION);
-        if (e == NULL) return NULL;
+        if (e == NULL) return for_large_write && request->was_declined ? idle_protected(w) : NULL;
         if (deserves_protection(w, e)) move_hit(w, PROTECTED, e);
         else if (demotes) move(w, PROBATION, e);
         else if (for_large_write && outranks_large_write(w, e)) move_hit(w, PROTECTED, e);
         else return e;
     }
+    if (for_large_write && !request->was_declined) return NULL;
     return queues_oldest(q, q->lists[PROBATION].n > 0 ? PROBATION : PROTECTED);
 }
 

@@ -361,7 +361,7 @@ def test_large_values_in_use_displace_small_keys_that_were_once_read(scene):
         for _ in range(10):
             missed = [i for i in range(32) if wire.ask("STRLEN", f"page{i}") == 0
                       and wire.ask("SET", f"page{i}", b"p" * 250_000) == "OK"]
-        assert len(missed) <= 8, missed
+        assert len(missed) <= 2, missed
 
 
 @in_every_mode(storage__max_memory="4MiB")
