@@ -52,7 +52,8 @@ void tiering_statistics(struct statistics_reader *f)
     STATISTIC(f, "storage_cold_bytes", s.cold_bytes, STATISTIC_SIZE,
               GAUGE("loomcache_storage_cold_bytes", "Memory that the cold keys still use."));
     STATISTIC(f, "storage_writes", s.n_writes,
-              COUNTER("loomcache_storage_writes_total", "Values written to the storage backend."));
+              COUNTER("loomcache_storage_writes_total",
+                      "Values written to the storage backend, including probes after a failure."));
     STATISTIC(
         f, "storage_written_bytes", s.written_bytes,
         COUNTER("loomcache_storage_written_bytes_total", "Bytes written to the storage backend."));
@@ -67,9 +68,10 @@ void tiering_statistics(struct statistics_reader *f)
                       "Reads from the storage backend that a thread waited for while it held a "
                       "partition lock."));
     for (int i = 0; i < 2; i++)
-        STATISTIC(f, i == 0 ? "storage_write_errors" : "storage_read_errors",
-                  i == 0 ? s.n_write_errors : s.n_read_errors,
-                  COUNTER("loomcache_storage_errors_total",
-                          "Values that the storage backend failed to write or read."),
-                  LABELS("operation", i == 0 ? "write" : "read"));
+        STATISTIC(
+            f, i == 0 ? "storage_write_errors" : "storage_read_errors",
+            i == 0 ? s.n_write_errors : s.n_read_errors,
+            COUNTER("loomcache_storage_errors_total",
+                    "Values that the storage backend failed to write or read, including probes."),
+            LABELS("operation", i == 0 ? "write" : "read"));
 }

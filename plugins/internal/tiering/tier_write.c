@@ -16,7 +16,7 @@
 #define PAUSE_MS 1000u /* Writes pause for this long after a failure. */
 /* Interval between attempts to use more space after the disk was full. */
 #define REGROW_MS 10000u
-#define PROBE_MS 5000u /* A failed backend is probed when nothing was written for this long. */
+#define PROBE_MS 5000u /* A failed backend is probed this long after its last failed write. */
 #define PROBE_MAX_BYTES (1u << 20)
 
 struct tier_write {
@@ -374,14 +374,6 @@ static bool tick_backend(struct tier *tier, uint64_t now_ms)
     }
     if (tier->counts.write_failure != 0 && now_ms >= tier->failed_ms + PROBE_MS)
         probe_backend(tier);
-    /* After most keys were deleted, the node does not need the space that the disk lacks. */
-    if (tier->counts.write_failure == LOOM_E_NOSPACE &&
-        LOAD_RELAXED(tier->stored_bytes) < tier->capacity_bytes / 2 &&
-        now_ms >= LOAD_RELAXED(tier->paused_until_ms) + REGROW_MS + PAUSE_MS) {
-        LOG_INFO("storage", "storage backend no longer full: %s is under half of its capacity",
-                 tier->settings.backend->name);
-        STORE_RELAXED(tier->counts.write_failure, 0);
-    }
     if (tier->ops->tick == NULL) return false;
     STORE_RELAXED(tier->writer_since_ms, now_ms);
     bool more = tier->ops->tick(tier->instance->self);

@@ -15,7 +15,7 @@ from kit import valkey
 from kit.cluster import Cluster, lead
 from kit.durable import Durable, ask_all, save
 from kit.loomctl import ctl
-from kit.modes import in_memory, on, with_a_wal
+from kit.modes import cache_mode, in_memory, on, replicated, with_a_wal
 from kit.small_disk import MIB, SmallDisk
 from kit.tier import BACKENDS, MEMORY, Moody, fill, on_disk, present, value
 from kit.until import until
@@ -129,7 +129,7 @@ def test_full_disk(scene):
 
 
 @pytest.mark.long
-def test_a_full_disk_is_no_longer_reported_when_nothing_must_be_written(scene):
+def test_an_empty_node_reports_a_full_disk_until_it_has_space(scene):
     disk = SmallDisk(scene)
     node = scene.node(**on_disk(disk.at / "values", storage__save_within=0))
     with node.wire() as wire:
@@ -137,6 +137,10 @@ def test_a_full_disk_is_no_longer_reported_when_nothing_must_be_written(scene):
         fill(wire, range(3000))
         until(lambda: wire.info()["storage_failing"] == 1, "the failure")
         assert wire.ask("FLUSHALL") == "OK"
+        for _ in range(3):
+            until(lambda: follows_a_pause(wire), "a probe")
+        assert wire.info()["storage_failing"] == 1
+        disk.clear()
         until(lambda: wire.info()["storage_failing"] == 0, "the failure to end")
 
 
@@ -167,11 +171,12 @@ def test_an_idle_node_probes_a_full_disk_without_evicting(start, scene):
 
 
 @pytest.mark.slow
-def test_a_failure_ends_on_an_empty_node(scene):
+@on(in_memory, cache_mode, long=[replicated])
+def test_a_failure_ends_on_an_empty_node(start, scene, mode):
     moody = Moody(scene)
-    wire = scene.node(**moody.options).wire()
+    wire = start(**moody.options).wire()
     moody.become("put_fails")
-    fill(wire, range(1500))
+    fill(wire, range(1500 * mode.n_nodes))
     until(lambda: wire.info()["storage_failing"] == 1, "the failure")
     assert wire.ask("FLUSHALL") == "OK"
     moody.calm()
