@@ -17,6 +17,8 @@
 /* Interval between attempts to use more space after the disk was full. */
 #define REGROW_MS 10000u
 #define PROBE_MS 5000u /* A failed backend is probed this long after its last failed write. */
+/* A smaller probe could fit into the last block of a file on a full disk. */
+#define PROBE_MIN_BYTES (64u << 10)
 #define PROBE_MAX_BYTES (1u << 20)
 
 struct tier_write {
@@ -284,11 +286,11 @@ static void put_writes(struct tier *tier, struct tier_write *const *writes, size
  * idle node with a full disk would evict all its cold keys. */
 static void probe_backend(struct tier *tier)
 {
+    int64_t room = (int64_t)tier->settings.max_stored_bytes - LOAD_RELAXED(tier->stored_bytes);
     uint32_t bytes = MIN(tier->failed_bytes, PROBE_MAX_BYTES);
-    uint64_t needed_bytes =
-        (uint64_t)(LOAD_RELAXED(tier->stored_bytes) + tier_charge(tier, 0, bytes));
 
-    if (needed_bytes > tier->settings.max_stored_bytes) return;
+    if (tier_charge(tier, 0, bytes) > room) return;
+    if (tier_charge(tier, 0, PROBE_MIN_BYTES) <= room) bytes = MAX(bytes, PROBE_MIN_BYTES);
     char *zeros = mem_zalloc(MEM_BACKGROUND, sizeof(struct label) + bytes);
     struct loom_storage_io probe = {.struct_size = sizeof probe,
                                     .meta = zeros,

@@ -171,6 +171,19 @@ def test_an_idle_node_probes_a_full_disk_without_evicting(start, scene):
 
 
 @pytest.mark.slow
+def test_a_probe_needs_a_new_block_even_if_the_values_are_small(scene):
+    disk = SmallDisk(scene)
+    wire = scene.node(**on_disk(disk.at / "values", storage__save_within=0)).wire()
+    more = (range(i, i + 500) for i in itertools.count(0, 500))
+    until(lambda: fill(wire, next(more), 300) or wire.info()["storage_writes"] > 1000, "values on the disk")
+    disk.fill(leave=0)
+    until(lambda: fill(wire, next(more), 300) or wire.info()["storage_failing"], "the failure")
+    assert wire.ask("CONFIG", "SET", "maxmemory", 16 * MEMORY) == "OK"
+    until(lambda: follows_a_pause(wire), "a probe")
+    assert wire.info()["storage_failing"] == 1
+
+
+@pytest.mark.slow
 @on(in_memory, cache_mode, long=[replicated])
 def test_a_failure_ends_on_an_empty_node(start, scene, mode):
     moody = Moody(scene)
