@@ -26,7 +26,8 @@
 #define SCAN_MAX 1024 /* Most entries examined per victim. This bounds the time under the lock. */
 /* Smaller scan limit during a change of policy, which requests many victims under one lock. */
 #define SWAP_SCAN_MAX 64
-#define RIVALS 2 /* The oldest entry on probation is compared with this many newer entries. */
+#define RIVALS 2       /* The oldest entry on probation is compared with this many newer entries. */
+#define SHORT_QUEUE 8u /* A queue with up to this many entries offers no choice of rivals. */
 /* A larger difference in size does not count. Otherwise no frequency could displace small entries
  * that are no longer used. */
 #define SIZE_RATIO_MAX 8u
@@ -40,6 +41,8 @@
 #define HUGE_PART 2
 /* A new large value stays until later ones have filled the window and this share of the cache. */
 #define AGE_SLACK 0.1
+/* A protected entry is idle if it has had no hit while this share of the cache was written. */
+#define IDLE_SHARE 0.5
 /* The window may exceed its size by a sixteenth, plus 16 entries or a quarter of the cache. */
 #define SLACK_PART 16
 #define SLACK_ENTRIES 16.0
@@ -77,6 +80,7 @@ struct wtinylfu {
     uint64_t stamps[STAMPS];
     /* The stamp of the last entry that was large enough to count toward env->written_bytes. */
     uint64_t counted_stamp;
+    uint64_t promoted_stamp; /* The stamp of the last promotion by oldest_unused(). */
     uint32_t n_inserts;
     /* True after a write that followed a miss. The next eviction may then grow the sketch by one
      * block. */
@@ -296,7 +300,9 @@ static __attribute__((cold)) loom_entry *idle_protected(struct wtinylfu *w)
 {
     loom_entry *e = queues_oldest(&w->queues, PROTECTED);
 
-    if (e == NULL || hits_of(e) == 0) return e;
+    /* A promotion clears the hits, so the entry needs time to get new ones. */
+    if (e == NULL || !is_older(w, w->promoted_stamp, IDLE_SHARE)) return NULL;
+    if (hits_of(e) == 0) return e;
     move_hit(w, PROTECTED, e);
     return NULL;
 }
@@ -312,6 +318,8 @@ static loom_entry *oldest_unused(struct wtinylfu *w, const struct loom_evict_req
     int64_t protected_max = protected_size_max(w, request);
     bool for_large_write = may_decline && request->for_large_write;
 
+    /* Large values in use move between the queues for ever, and show nothing new after a while. */
+    if (for_large_write) scan_max = (uint32_t)MIN(scan_max, 4 * *q->env->n_items);
     for (uint32_t n = 0; n < scan_max; n++) {
         loom_entry *e;
 
@@ -322,10 +330,15 @@ static loom_entry *oldest_unused(struct wtinylfu *w, const struct loom_evict_req
 
         e = queues_oldest(q, demotes ? PROTECTED : PROBATION);
         if (e == NULL) return for_large_write && request->was_declined ? idle_protected(w) : NULL;
-        if (deserves_protection(w, e)) move_hit(w, PROTECTED, e);
-        else if (demotes) move(w, PROBATION, e);
-        else if (for_large_write && outranks_large_write(w, e)) move_hit(w, PROTECTED, e);
-        else return e;
+        if (deserves_protection(w, e) ||
+            (for_large_write && !demotes && outranks_large_write(w, e))) {
+            move_hit(w, PROTECTED, e);
+            w->promoted_stamp = stamp_now(w);
+        } else if (demotes) {
+            move(w, PROBATION, e);
+        } else {
+            return e;
+        }
     }
     if (for_large_write && !request->was_declined) return NULL;
     return queues_oldest(q, q->lists[PROBATION].n > 0 ? PROBATION : PROTECTED);
@@ -333,7 +346,7 @@ static loom_entry *oldest_unused(struct wtinylfu *w, const struct loom_evict_req
 
 /* compare_rivals() replaces the victim by a worse entry among those that follow it. The better
  * entries go to the newest end, so a victim that is spared meets other rivals next time. */
-static void compare_rivals(struct wtinylfu *w, struct rating *victim)
+static void compare_rivals(struct wtinylfu *w, struct rating *victim, bool for_large_write)
 {
     for (int n = 0; n < RIVALS && victim->e->policy.link.newer != 0; n++) {
         loom_entry *e = loom_entry_at(&w->queues.env->space, victim->e->policy.link.newer);
@@ -345,6 +358,10 @@ static void compare_rivals(struct wtinylfu *w, struct rating *victim)
         }
         struct rating rival = rate(w, e);
 
+        /* In a short queue, a dead small key meets only large rivals, and would outlive all. */
+        if (for_large_write && w->queues.lists[PROBATION].n <= SHORT_QUEUE &&
+            rival.frequency > MAX(victim->frequency, 1u) && is_large(w, e, LARGE_PART))
+            return;
         if (is_better(victim, &rival)) {
             move(w, PROBATION, victim->e);
             *victim = rival;
@@ -426,7 +443,7 @@ static loom_entry *evict(void *self, struct loom_evict_request *request)
     if (victim.e == NULL) return claim(w, queues_oldest(&w->queues, WINDOW));
     if (w->sketch.n_blocks > 0 && !is_unread(victim.e)) {
         victim = rate(w, victim.e);
-        if (queues_of(victim.e) == PROBATION) compare_rivals(w, &victim);
+        if (queues_of(victim.e) == PROBATION) compare_rivals(w, &victim, request->for_large_write);
     }
     for (int n = 0; n < MOVES_MAX; n++) {
         if ((e = window_overflow(w, w->window.share)) == NULL) break;

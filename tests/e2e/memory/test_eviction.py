@@ -4,6 +4,7 @@ A trace is replayed in order on one connection, as a look-aside cache is used: G
 between misses are pipelined, and the request that follows a miss is sent only after its SET. The expected ratios come
 from the traces' REFERENCE.csv, or from a model in this file if that table has no matching row.
 """
+import binascii
 import csv
 import gzip
 import os
@@ -362,6 +363,22 @@ def test_large_values_in_use_displace_small_keys_that_were_once_read(scene):
             missed = [i for i in range(32) if wire.ask("STRLEN", f"page{i}") == 0
                       and wire.ask("SET", f"page{i}", b"p" * 250_000) == "OK"]
         assert len(missed) <= 2, missed
+
+
+@pytest.mark.slow
+def test_small_keys_in_use_outlive_a_loop_of_large_values_in_other_partitions(scene):
+    def partition_of(key):
+        return binascii.crc_hqx(key.encode(), 0) % 16384 // 1024
+
+    with scene.node(storage__max_memory="16MiB", storage__partitions=16).wire() as wire:
+        crowded = {partition_of(f"page{i}") for i in range(5)}
+        keys = [key for key in write_and_read_small_keys(wire, "read", 20_000) if partition_of(key) not in crowded]
+        for i in range(600):
+            page = f"{{page{i % 5}}}{i % 40}"
+            assert wire.ask("STRLEN", page) > 0 or wire.ask("SET", page, b"p" * 250_000) == "OK"
+            if i % 16 == 0:
+                n_left = sum(value is not None for value in wire.ask("MGET", *keys))
+        assert n_left == len(keys)
 
 
 @in_every_mode(storage__max_memory="4MiB")
