@@ -93,7 +93,8 @@ def test_metadata_and_reads_that_do_not_count(scene):
     assert lines_of(node, "mg k u h", "mg k u T9 h", "me absent", "mg k h", "mg k h", "mg absent h l") == \
         [b"HD h0", b"HD h0", b"EN", b"HD h0", b"HD h1", b"EN"]
     assert re.fullmatch(rb"ME aw== exp=\d la=\d cas=\d+ fetch=yes cls=1 size=5", lines_of(node, "me aw== b")[0])
-    written = int(time.time() * 1000 - 500_000) << 14  # A CAS number has the time of the write.
+    # A CAS number has the time of the write. The node reads its clock once per loop iteration, so it may lag a little.
+    written = int(time.time() * 1000 - 500_500) << 14
     assert re.fullmatch(rb"HD l50\d", lines_of(node, f"ms k 1 E{written} q\r\nv", "mg k l")[0])
     tracking = scene.node(**section(), storage__track_access="true")
     assert re.fullmatch(rb"HD l\d", lines_of(tracking, f"ms k 1 E{written} q\r\nv", "mg k l")[0])
