@@ -348,8 +348,9 @@ const struct ctl_command ctl_commands[] = {
      .examples = {"loomctl wal show data --group 0 --start 4096 --limit 20"}},
     {COMMAND("wal repair", "DIR --truncate-at SEGMENT:OFFSET", 1, 1, wal_run_repair,
              "truncate the WAL of a stopped node"),
-     .details = "loomctl wal verify prints the position of the damage. The command asks for "
-                "confirmation, so a script needs --yes.",
+     .details = "loomctl wal verify prints the position of the damage. If the frame at the "
+                "position is intact, the snapshots that contain it are moved away too. The "
+                "command asks for confirmation, so a script needs --yes.",
      .offline = true, .options = {OPTION("--truncate-at", "the first byte to discard"), CONFIRMED},
      .examples = {"loomctl wal repair data --truncate-at 1:280 --dry-run"}},
     {COMMAND("audit verify", "DIR", 1, 1, audit_run_verify,

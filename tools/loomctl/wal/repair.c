@@ -2,8 +2,12 @@
  * will be lost.
  *
  * The removed data is kept in quarantine/. A node cannot start from a WAL that ends before the
- * newest snapshot. If the truncation point is that early, the whole WAL is moved away, and the node
- * starts from the snapshot. */
+ * newest snapshot. If the truncation point is that early, the result depends on the frame there:
+ *
+ * - If it is damaged, the operator wants to keep as much as possible. The whole WAL is moved away,
+ *   and the node starts from the snapshot.
+ * - If it is intact, the operator wants to undo it. The snapshots that contain it are moved away,
+ *   and the node starts from an older one, or from the beginning of the WAL. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -11,11 +15,14 @@
 #include "core/base/mem.h"
 #include "plugins/internal/wal/files/segment.h"
 #include "plugins/internal/wal/files/snapshot.h"
+#include "plugins/internal/wal/recovery/unusable_snapshots.h"
 #include "tools/loomctl/cli/confirm.h"
 #include "tools/loomctl/cli/print.h"
 #include "tools/loomctl/cli/progress_bar.h"
 #include "tools/loomctl/wal/scan.h"
 #include "tools/loomctl/wal/wal_commands.h"
+
+#define REACHED 1 /* This result ends a scan without an error. */
 
 struct repair {
     struct progress_bar progress; /* progress_bar_callback() needs this to be the first member. */
@@ -24,7 +31,12 @@ struct repair {
     const struct ctl_args *args;
     uint64_t segment, offset; /* The first byte to discard. */
     uint64_t position;        /* The WAL position of that byte. */
-    /* Position and number of the newest valid snapshot. */
+    bool names_segment;       /* True if the given offset was in the segment's header. */
+    bool is_intact;           /* True if a valid frame begins at that byte. */
+    /* The lowest index of a discarded entry in each group, or 0. */
+    uint64_t first_index[WAL_GROUPS_MAX];
+    uint32_t n_later; /* Number of snapshots that contain a discarded frame, if is_intact. */
+    /* Position and number of the snapshot from which the node will start, or 0. */
     uint64_t snapshot_position, snapshot_sequence;
     bool has_snapshot, whole; /* whole is true if all segments will be moved away. */
     /* These members describe the readable data after the snapshot that will be lost. */
@@ -40,17 +52,34 @@ static void ignore_bad(void *arg, const char *message)
     fprintf(stderr, "%s\n", message);
 }
 
-/* find_snapshot() finds the snapshot that recovery would load. */
+/* is_later() returns true if a snapshot contains a discarded frame. The position alone does not
+ * show that, because a member's snapshot has the oldest position that any of its groups needs. */
+static bool is_later(const struct repair *repair, const struct snapshot_cut *cut)
+{
+    for (const struct snapshot_group *g = cut->groups; g < cut->groups + cut->n_groups; g++) {
+        uint64_t first = g->group < WAL_GROUPS_MAX ? repair->first_index[g->group] : 0;
+
+        if (first != 0 && first <= g->index) return true;
+    }
+    return cut->position > repair->position;
+}
+
+/* find_snapshot() finds the snapshot that recovery would load. Once the truncation point is known
+ * to be intact, it skips the later snapshots. */
 static int find_snapshot(struct repair *repair, struct error *error)
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
     size_t n = 0;
     int rc = snapshot_list(repair->disk, repair->dir, found, &n, ignore_bad, NULL, error);
 
+    repair->has_snapshot = false;
+    repair->snapshot_position = repair->snapshot_sequence = 0;
     for (size_t i = 0; i < n; i++) {
         struct error why = {0};
-        if (rc == 0 && !repair->has_snapshot &&
-            snapshot_verify(repair->disk, repair->dir, &found[i], NULL, NULL, &why) == 0) {
+        if (repair->is_intact && !repair->has_snapshot && is_later(repair, &found[i].cut)) {
+            repair->n_later++;
+        } else if (rc == 0 && !repair->has_snapshot &&
+                   snapshot_verify(repair->disk, repair->dir, &found[i], NULL, NULL, &why) == 0) {
             repair->has_snapshot = true;
             repair->snapshot_position = found[i].cut.position;
             repair->snapshot_sequence = found[i].cut.sequence;
@@ -72,7 +101,8 @@ static int find_position(struct repair *repair, struct error *error)
         return 0;
     }
     if (rc != 0) return rc;
-    if (repair->offset < SEGMENT_HEADER_BYTES) repair->offset = SEGMENT_HEADER_BYTES;
+    repair->names_segment = repair->offset < SEGMENT_HEADER_BYTES;
+    if (repair->names_segment) repair->offset = SEGMENT_HEADER_BYTES;
     repair->position = first + (repair->offset - SEGMENT_HEADER_BYTES);
     repair->whole = repair->has_snapshot && repair->position < repair->snapshot_position;
     return 0;
@@ -83,7 +113,14 @@ static int count(void *arg, const struct scan_frame *frame, struct error *error)
     struct repair *repair = arg;
 
     (void)error;
-    if (repair->has_snapshot && frame->position < repair->snapshot_position) return 0;
+    if (frame->segment == repair->segment && frame->offset == repair->offset)
+        repair->is_intact = !repair->names_segment;
+    if (frame->frame.kind == WAL_ENTRY && frame->frame.group < WAL_GROUPS_MAX) {
+        uint64_t *first = &repair->first_index[frame->frame.group];
+
+        if (*first == 0 || frame->frame.index < *first) *first = frame->frame.index;
+    }
+    if (!repair->is_intact && frame->position < repair->snapshot_position) return 0;
     repair->n_frames++;
     repair->bytes += frame->bytes;
     if (frame->timestamp_ms == 0) return 0;
@@ -113,6 +150,40 @@ static int count_loss(struct repair *repair, struct error *error)
     return rc;
 }
 
+/* The part of the WAL that recovery needs, and that follow() has not found yet. */
+struct needed {
+    uint64_t from, to;
+};
+
+static int follow(void *arg, const struct scan_frame *frame, struct error *error)
+{
+    struct needed *needed = arg;
+
+    (void)error;
+    if (frame->position == needed->from) needed->from += frame->bytes;
+    return needed->from >= needed->to ? REACHED : 0;
+}
+
+/* go_back() chooses a snapshot from before the intact frame, and checks that the WAL is complete
+ * from that snapshot to the frame. */
+static int go_back(struct repair *repair, struct error *error)
+{
+    int rc = find_snapshot(repair, error);
+
+    repair->whole = false;
+    if (rc != 0 || repair->n_later == 0) return rc;
+    struct needed needed = {repair->snapshot_position, repair->position};
+    const struct scan_visitor visitor = {.each = follow, .arg = &needed, .from = needed.from};
+
+    rc = scan_wal(repair->disk, repair->dir, 0, 0, &visitor, error);
+    if (rc != 0) return rc == REACHED ? 0 : rc;
+    return error_set(error, LOOM_E_STATE,
+                     "cannot undo the writes from %" PRIx64 ":%" PRIu64
+                     " on: a snapshot already contains them, and the files from before it are "
+                     "deleted or damaged. Nothing was changed. Restore a backup",
+                     repair->segment, repair->offset);
+}
+
 /* ---- confirmation ---------------------------------------------------------------------------- */
 
 static int confirm_repair(const struct repair *repair, struct error *error)
@@ -131,6 +202,9 @@ static int confirm_repair(const struct repair *repair, struct error *error)
         text_add(effects,
                  "%s: the WAL will be truncated at %016" PRIx64 ".dat, offset %" PRIu64 ".\n",
                  repair->dir, repair->segment, repair->offset);
+    if (repair->n_later > 0)
+        text_add(effects, "Later snapshots that will be moved away: %" PRIu32 "\n",
+                 repair->n_later);
     text_add(effects, "Data that will be lost: %" PRIu64 " readable frames, %s", repair->n_frames,
              print_bytes(repair->bytes).text);
     if (repair->last_ms != 0)
@@ -166,6 +240,17 @@ static int quarantine_all(struct repair *repair, struct error *error)
                : error_set(error, LOOM_E_IO, "cannot sync %.300s: %s", repair->dir, strerror(-rc));
 }
 
+/* quarantine_later() must run before the truncation, so that the node can start after an
+ * interruption. */
+static int quarantine_later(const struct repair *repair, struct error *error)
+{
+    uint64_t newest = 0;
+    uint32_t n_files;
+
+    return unusable_snapshots_quarantine(repair->disk, repair->dir, repair->snapshot_sequence,
+                                         &n_files, &newest, error);
+}
+
 static void report_repair(const struct repair *repair)
 {
     if (!repair->args->json) {
@@ -187,7 +272,9 @@ static int do_repair(struct repair *repair, struct error *error)
 
     if (rc == 0) rc = find_position(repair, error);
     if (rc == 0) rc = count_loss(repair, error);
+    if (rc == 0 && repair->is_intact) rc = go_back(repair, error);
     if (rc == 0) rc = confirm_repair(repair, error);
+    if (rc == 0 && repair->n_later > 0) rc = quarantine_later(repair, error);
     if (rc != 0) return rc;
     rc = repair->whole
              ? quarantine_all(repair, error)

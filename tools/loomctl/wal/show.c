@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "core/base/text.h"
 #include "plugins/internal/wal/files/format.h"
 #include "plugins/internal/wal/records/log_entry.h"
 #include "plugins/internal/wal/records/raft_config.h"
@@ -17,6 +18,7 @@
 struct show {
     const struct ctl_args *args;
     uint64_t left;
+    struct text parts[WAL_GROUPS_MAX]; /* The parts so far of each group's large payload. */
 };
 
 /* ---- summary of an entry --------------------------------------------------------------------- */
@@ -53,8 +55,23 @@ static const char *name_of(const struct effect_record *record)
     }
 }
 
-/* summarize_entry() describes an entry by its first record, as in "write" or "write and more". */
-static void summarize_entry(const struct scan_frame *f, char at[SUMMARY_BYTES])
+static bool has_flush(struct loom_slice payload)
+{
+    struct effect_record record = {0};
+    struct loom_slice rest;
+    uint64_t timestamp_ms;
+
+    if (!log_entry_peek(payload, &timestamp_ms, &rest) || !log_entry_cut_notes(&rest)) return false;
+    while (log_entry_next(&rest, &record, NULL) == 1)
+        if (record.kind == EFFECT_FLUSH) return true;
+    return false;
+}
+
+/* summarize_entry() describes an entry by its first record, as in "write" or "write and more". It
+ * also names a later flush, because operators search for that. `whole` is the payload that the
+ * entry completes. */
+static void summarize_entry(const struct scan_frame *f, struct loom_slice whole,
+                            char at[SUMMARY_BYTES])
 {
     const char *name = "(not readable)";
     struct effect_record record = {0};
@@ -73,10 +90,14 @@ static void summarize_entry(const struct scan_frame *f, char at[SUMMARY_BYTES])
         if (rc >= 0) name = rc == 0 ? "(no change)" : name_of(&record);
         if (rc != 1) rest.len = 0;
     }
-    snprintf(at, SUMMARY_BYTES, "%s%s", name, rest.len > 0 ? " and more" : "");
+    const char *more = rest.len > 0 ? " and more" : "";
+
+    if (record.kind != EFFECT_FLUSH && has_flush(whole)) more = " and flush";
+    snprintf(at, SUMMARY_BYTES, "%s%s", name, more);
 }
 
-static const char *kind_of(const struct scan_frame *f, char at[SUMMARY_BYTES])
+static const char *kind_of(const struct scan_frame *f, struct loom_slice whole,
+                           char at[SUMMARY_BYTES])
 {
     static const char *const types[] = {"entry", "entry", "barrier", "config", "part"};
     const struct wal_frame *frame = &f->frame;
@@ -89,7 +110,7 @@ static const char *kind_of(const struct scan_frame *f, char at[SUMMARY_BYTES])
     if (frame->kind == WAL_RESET) return "reset";
     if (frame->kind == WAL_COMMIT) return "commit";
     if (frame->kind != WAL_ENTRY || frame->type >= sizeof types / sizeof *types) return "unknown";
-    if (frame->type == RAFT_COMMAND || frame->type == RAFT_PART) summarize_entry(f, at);
+    if (frame->type == RAFT_COMMAND || frame->type == RAFT_PART) summarize_entry(f, whole, at);
     return types[frame->type];
 }
 
@@ -122,22 +143,43 @@ static void print_frame_text(const struct scan_frame *f, const char *kind, const
            summary, f->last ? "" : " +");
 }
 
+/* join_payload() sets *ret to the payload that the frame completes, which may be empty. */
+static int join_payload(struct show *show, const struct scan_frame *f, struct loom_slice *ret,
+                        struct error *error)
+{
+    bool is_last = f->frame.type == RAFT_COMMAND;
+
+    *ret = is_last ? f->frame.payload : slice_of("", 0);
+    if (is_last ? !f->continues : f->frame.type != RAFT_PART) return 0;
+    if (f->frame.group >= WAL_GROUPS_MAX) return 0;
+    struct text *parts = &show->parts[f->frame.group];
+
+    if (!f->continues) text_free(parts);
+    text_add_bytes(parts, f->frame.payload.data, f->frame.payload.len);
+    if (parts->failed)
+        return error_set(error, LOOM_E_NOMEM, "cannot read a large log entry: out of memory");
+    if (is_last) *ret = text_bytes(parts);
+    return 0;
+}
+
 static int on_frame(void *arg, const struct scan_frame *f, struct error *error)
 {
     struct show *show = arg;
     const struct ctl_args *args = show->args;
     char summary[SUMMARY_BYTES];
+    struct loom_slice whole;
     const char *kind;
+    int rc = join_payload(show, f, &whole, error);
 
-    (void)error;
+    if (rc != 0) return rc;
     if (f->position < args->start) return 0;
     if (args->group >= 0 && f->frame.group != args->group) return 0;
     if (show->left-- == 0) {
-        fprintf(stderr, "More frames follow. Use --from %" PRIu64 ", or a larger --limit.\n",
+        fprintf(stderr, "More frames follow. Use --start %" PRIu64 ", or a larger --limit.\n",
                 f->position);
         return ENOUGH;
     }
-    kind = kind_of(f, summary);
+    kind = kind_of(f, whole, summary);
     if (args->json) print_frame_json(f, kind, summary);
     else print_frame_text(f, kind, summary);
     return ferror(stdout) ? ENOUGH : 0;
@@ -152,7 +194,7 @@ static void on_end(void *arg, uint64_t segment, uint64_t offset, const char *fau
 
 int wal_run_show(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    struct show show = {args, args->limit != 0 ? args->limit : DEFAULT_LIMIT};
+    struct show show = {.args = args, .left = args->limit != 0 ? args->limit : DEFAULT_LIMIT};
     const struct scan_visitor visitor = {
         .each = on_frame, .end = on_end, .arg = &show, .from = args->start};
     int rc = format_check_directory(disk_real(), wal_dir_of_args(args), error);
@@ -161,5 +203,6 @@ int wal_run_show(struct link *link, const struct ctl_args *args, struct error *e
     if (rc != 0) return rc;
     if (!args->json) puts(HEADING);
     rc = scan_wal(disk_real(), wal_dir_of_args(args), 0, 0, &visitor, error);
+    for (size_t i = 0; i < WAL_GROUPS_MAX; i++) text_free(&show.parts[i]);
     return rc == ENOUGH ? 0 : rc;
 }

@@ -13,9 +13,10 @@
  * with a remedy in the message, if anything is damaged. */
 int wal_run_verify(struct link *link, const struct ctl_args *args, struct error *error);
 /* wal_run_repair() implements `loomctl wal repair DIR --truncate-at SEGMENT:OFFSET [--yes]`. It
- * prints the data that would be lost, asks for confirmation, and truncates the WAL. */
+ * prints the data that would be lost, asks for confirmation, and truncates the WAL. It returns
+ * LOOM_E_STATE for an intact frame if the files no longer hold the state before that frame. */
 int wal_run_repair(struct link *link, const struct ctl_args *args, struct error *error);
-/* wal_run_show() implements `loomctl wal show [DIR] [--group N] [--from POSITION] [--limit N]`. */
+/* wal_run_show() implements `loomctl wal show [DIR] [--group N] [--start POSITION] [--limit N]`. */
 int wal_run_show(struct link *link, const struct ctl_args *args, struct error *error);
 
 /* wal_dir_of_args() returns the data directory of the command line, or else of the environment. */

@@ -332,6 +332,41 @@ Test(files, repair_behind_snapshot, .init = cr_redirect_stdout)
     cr_assert_eq(start(dir, positions[290]), 0);
 }
 
+static int undo(const char *dir, uint64_t i, struct error *error)
+{
+    uint64_t segment = 0, offset = 0;
+    char place[64];
+
+    place_of(dir, i, &segment, &offset);
+    snprintf(place, sizeof place, "%llx:%llu", (unsigned long long)segment, (unsigned long long)offset);
+    return repair(dir, place, true, error);
+}
+
+/* The snapshot contains the first entry of group 0, although its position is that of this entry. */
+Test(files, undo_compares_the_indexes_of_a_snapshot, .init = cr_redirect_stdout)
+{
+    const char *dir = make_log();
+    struct error error;
+
+    make_snapshot(dir, 7, positions[0]);
+    cr_assert_eq(undo(dir, 0, &error), 0, "%s", error.text);
+    cr_assert_eq(access(scratch_path("data/quarantine/snapshot-00000007.manifest"), F_OK), 0);
+}
+
+Test(files, undo_needs_the_wal_after_the_older_snapshot, .init = cr_redirect_stdout)
+{
+    const char *dir = make_log();
+    struct error error;
+    char place[64];
+
+    make_snapshot(dir, 7, positions[100]);
+    make_snapshot(dir, 8, positions[290]);
+    flip(dir, 150, place);
+    cr_assert_eq(undo(dir, 200, &error), LOOM_E_STATE);
+    cr_assert_eq(undo(dir, 140, &error), 0, "%s", error.text);
+    cr_assert_eq(start(dir, positions[100]), 40);
+}
+
 Test(files, repair_refused, .init = cr_redirect_stdout)
 {
     const char *dir = make_log();
