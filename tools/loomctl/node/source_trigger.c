@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "core/base/hash.h"
+#include "plugins/source/postgres/trigger.h"
 #include "tools/loomctl/commands.h"
 
 #define SQL_NAME_MAX 63 /* PostgreSQL truncates a longer name, and pg_notify() refuses it. */
@@ -10,24 +11,6 @@
 struct sql_name {
     char text[2 * SQL_NAME_MAX + 4]; /* The name in quotes. There is space for a dot after it. */
 };
-
-/* The arguments are the channel and the id column. The empty payload stands for any row. */
-static const char notify_function[] =
-    "loomcache_notify() RETURNS trigger LANGUAGE plpgsql AS $$\n"
-    "DECLARE\n"
-    "    ids text[] := ARRAY[''];\n"
-    "    id text;\n"
-    "BEGIN\n"
-    "    IF TG_LEVEL = 'ROW' THEN\n"
-    "        EXECUTE format('SELECT ARRAY[($1).%1$I::text, ($2).%1$I::text]', TG_ARGV[1])\n"
-    "            INTO ids USING OLD, NEW;\n"
-    "    END IF;\n"
-    "    FOREACH id IN ARRAY array_remove(ids, NULL) LOOP\n"
-    "        IF octet_length(id) >= 8000 THEN id := ''; END IF;\n"
-    "        PERFORM pg_notify(TG_ARGV[0], id);\n"
-    "    END LOOP;\n"
-    "    RETURN NULL;\n"
-    "END $$;\n";
 
 static int sql_quote(const char *kind, struct loom_slice name, struct sql_name *ret,
                      struct error *error)
@@ -83,8 +66,9 @@ int source_print_trigger(struct link *link, const struct ctl_args *args, struct 
     printf("BEGIN;\n"
            "-- This query fails if the column does not exist, so that no trigger is installed.\n"
            "SELECT t.%s FROM %s%s AS t LIMIT 0;\n"
-           "CREATE OR REPLACE FUNCTION %s%s",
-           column.text, schema.text, table.text, schema.text, notify_function);
+           "CREATE OR REPLACE FUNCTION %sloomcache_notify() RETURNS trigger LANGUAGE plpgsql\n"
+           "SET search_path = " PG_TRIGGER_SEARCH_PATH " AS $$%s$$;\n",
+           column.text, schema.text, table.text, schema.text, pg_trigger_body);
     for (size_t i = 0; i < sizeof triggers / sizeof *triggers; i++) {
         const struct sql_name name = trigger_name(channel_name, triggers[i][0]);
 
