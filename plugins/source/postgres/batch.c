@@ -146,6 +146,16 @@ static bool prepare_rows(struct pg_call *call, enum pg_statement statement)
     return true;
 }
 
+/* One connection string can lead to several servers. A standby may still return the old row after
+ * the primary has notified the listener of its change. */
+static bool check_primary(struct pg_call *call)
+{
+    return !call->options->is_subscribed || !pg_is_standby(call->connection) ||
+           pg_fail(call->connection,
+                   "cannot use a standby of PostgreSQL while listening to its "
+                   "primary. Add target_session_attrs=read-write to 'connection'");
+}
+
 static bool run_in_session(struct pg_call *call, bool (*run)(struct pg_call *call))
 {
     struct pg_connection *connection = call->connection;
@@ -155,7 +165,7 @@ static bool run_in_session(struct pg_call *call, bool (*run)(struct pg_call *cal
     call->has_progress = call->lacks_memory = call->has_dropped_row = false;
     connection->deadline_ms = call->end_ms;
     /* The server's timeout comes first, so that a slow row can be told from a silent server. */
-    if (pg_connect(connection, call->options->conninfo) &&
+    if (pg_connect(connection, call->options->conninfo) && check_primary(call) &&
         pg_set_statement_timeout(connection, timeout_ms - timeout_ms / 8) &&
         prepare_rows(call, PG_LOAD) && prepare_rows(call, PG_STORE) &&
         prepare_rows(call, PG_DELETE) && run(call))
@@ -184,6 +194,11 @@ void pg_run_batch(void *self, void *worker, struct loom_source_batch *batch, boo
         batch->failed(batch, LOOM_SOURCE_ALL_ROWS, LOOM_SOURCE_UNAVAILABLE, "out of memory");
         return;
     }
+    /* An older session may have another search_path or server than the listener has verified. */
+    uint64_t n_subscriptions = call.options->n_subscriptions;
+
+    if (call.worker->n_subscriptions != n_subscriptions) pg_disconnect(connection);
+    call.worker->n_subscriptions = n_subscriptions;
     connection->on_wait = while_waiting;
     connection->on_wait_arg = &call;
     /* An old session may have ended while it was idle, or may have outdated statements. A row that

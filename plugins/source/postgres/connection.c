@@ -165,6 +165,15 @@ PGresult *pg_query(struct pg_connection *connection, const char *action, const c
     return pg_send(connection, sql, parameters) ? finish_requests(connection, action) : NULL;
 }
 
+PGresult *pg_query_prepared(struct pg_connection *connection, const char *action, const char *name,
+                            int n_parameters, const char *const *parameters)
+{
+    if (PQsendQueryPrepared(connection->conn, name, n_parameters, parameters, NULL, NULL, 0))
+        return finish_requests(connection, action);
+    fail_as_lost(connection);
+    return NULL;
+}
+
 static PGresult *query_with_number(struct pg_connection *connection, const char *action,
                                    const char *sql, uint32_t number)
 {
@@ -221,7 +230,6 @@ static bool adopt_description(struct pg_connection *connection, enum pg_statemen
     }
     if (statement == PG_LOAD && n_columns == 1) value_type = PQftype(description, 0);
     prepared->id_type = PQparamtype(description, 0);
-    prepared->table = n_columns > 0 ? PQftable(description, 0) : InvalidOid;
     if (!resolve_domain(connection, action, &prepared->id_type) ||
         !resolve_domain(connection, action, &value_type))
         return false;
@@ -276,6 +284,13 @@ bool pg_connect(struct pg_connection *connection, const char *conninfo)
     PQsetNoticeProcessor(connection->conn, discard_server_message, NULL);
     connection->connected_ms = monotonic_now_ms();
     return true;
+}
+
+bool pg_is_standby(const struct pg_connection *connection)
+{
+    const char *status = PQparameterStatus(connection->conn, "in_hot_standby");
+
+    return status != NULL && strcmp(status, "on") == 0;
 }
 
 bool pg_set_statement_timeout(struct pg_connection *connection, uint32_t ms)

@@ -20,7 +20,6 @@ extern const char *const pg_statement_names[PG_N_STATEMENTS];
 struct pg_prepared {
     bool exists;
     Oid id_type; /* For a domain, this is the base type. */
-    Oid table;   /* The table from which the first column of the result comes, or 0. */
     /* True for one value of the type bytea. All other values are transferred as text. */
     bool is_value_binary;
 };
@@ -44,8 +43,10 @@ struct pg_connection {
 bool pg_connect(struct pg_connection *connection, const char *conninfo);
 /* pg_disconnect() does not abandon an attempt to connect. */
 void pg_disconnect(struct pg_connection *connection);
+/* pg_is_standby() needs an open connection. It returns false before PostgreSQL 14. */
+bool pg_is_standby(const struct pg_connection *connection);
 
-/* No result may be outstanding when these three functions are called. */
+/* No result may be outstanding when these four functions are called. */
 /* pg_set_statement_timeout() changes the setting of the session unless it has that value. */
 bool pg_set_statement_timeout(struct pg_connection *connection, uint32_t ms);
 /* pg_prepare() prepares a statement unless the session has it. It refuses a `store` or `delete`
@@ -55,6 +56,9 @@ bool pg_prepare(struct pg_connection *connection, enum pg_statement statement, c
  * `parameters` is NULL or ends with NULL. `action` follows the word "cannot" in the message. */
 PGresult *pg_query(struct pg_connection *connection, const char *action, const char *sql,
                    const char *const *parameters);
+/* pg_query_prepared() is pg_query() for a statement that the SQL command PREPARE has named. */
+PGresult *pg_query_prepared(struct pg_connection *connection, const char *action, const char *name,
+                            int n_parameters, const char *const *parameters);
 
 /* pg_send() queues a statement, with parameters as for pg_query(). It produces one result. */
 bool pg_send(struct pg_connection *connection, const char *sql, const char *const *parameters);

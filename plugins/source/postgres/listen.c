@@ -1,45 +1,163 @@
 /* This file implements listen() with LISTEN and NOTIFY. The subscription is the session: the worker
- * has a connection between two calls only if it has subscribed and has lost nothing since. */
+ * has a connection between two calls only if it has subscribed, has verified that every change of a
+ * result of `load` causes a notification with its id, and has lost nothing since. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "../common/monotonic.h"
 #include "postgres.h"
+#include "trigger.h"
 
 /* Beyond this number of notifications in one call, one report for all rows replaces the others. */
 #define REPORTS_MAX 100000
-#define TRIGGER_REMEDY "Run the SQL that 'loomctl source trigger' prints"
+/* A verification is costly and leaves dead rows in the catalog, so each refusal holds longer. */
+#define REFUSAL_STEP_MS 250
+#define REFUSAL_MAX_MS 5000
 
-/* The parameters are the channel, the channel of the heartbeat, and the table of `load` or 0.
- *
- * The bits 60 of tgtype are INSERT, DELETE, UPDATE and TRUNCATE. A partition inherits only the row
- * triggers of its table. Each change of a catalog row gives it a new xmin, so the digest also shows
- * a change that was undone between two heartbeats. */
+/* The queries of the catalog use its indexes, and the heartbeat is planned only once. */
+static const char settings_sql[] =
+    "SELECT set_config('enable_seqscan', 'off', false), set_config('jit', 'off', false), "
+    "  set_config('plan_cache_mode', 'force_generic_plan', false)";
+
+/* PostgreSQL keeps the body of such a function as a parse tree, in which all names are resolved. */
+static const char definition_sql[] =
+    "SELECT format(E'CREATE FUNCTION pg_temp.loomcache_load(%s) RETURNS void "
+    "BEGIN ATOMIC %s\\n; END', parameter_types[1], statement) "
+    "FROM pg_prepared_statements WHERE name = 'load'";
+
+/* The parameter is the text of `load`. The result of each listed kind of node depends only on its
+ * children, and on the relations, functions and types that faults_sql checks. */
+static const char analysis_sql[] =
+    "SELECT tree, ARRAY(SELECT DISTINCT m[1] "
+    "  FROM regexp_matches(tree, ' :(?:funcid|opfuncid|aggfnoid|winfnoid) ([0-9]+)', 'g') m), "
+    "ARRAY(SELECT DISTINCT m[1] "
+    "  FROM regexp_matches(tree, ' :(?:var|const|result|funcresult)type ([0-9]+)', 'g') m), "
+    "CASE WHEN tree ~ ' :commandType (?!1 )' THEN 'changes rows' "
+    /* A literal such as 'now' appears in the tree only as a value of a date or time type. */
+    "  WHEN tree ~ '[{]SQLVALUEFUNCTION :' OR ($1 ~* ''' *(now|today|tomorrow|yesterday)' AND "
+    "    tree ~ ' :(const|result)type (1082|1083|1114|1184|1266) ') "
+    "    THEN 'depends on the time or the session' "
+    "  ELSE (SELECT 'uses the construct ' || min(m[1]) "
+    "    FROM regexp_matches(tree, '[ (][{]([A-Z_]+) :', 'g') m WHERE m[1] !~ '^("
+    "QUERY|RTE|RTEPERMISSIONINFO|RANGETBL(ENTRY|REF|FUNCTION)|ALIAS|FROM|JOIN|TARGETENTRY|VAR|"
+    "CONST|PARAM|OP|SCALARARRAYOP|FUNC|NAMEDARG|BOOL|RELABELTYPE|COERCE(VIAIO|TODOMAIN)|CASE|WHEN|"
+    "CASE(WHEN|TEST)|COALESCE|NULLIF|NULLTEST|BOOLEANTEST|DISTINCT|MINMAX|COLLATE|ARRAY|ROW|"
+    "ARRAYCOERCE|FIELDSELECT|SUBSCRIPTINGREF|AGGREF|WINDOW(FUNC|CLAUSE)|SORTGROUPCLAUSE|SUBLINK|"
+    "COMMONTABLE|SETOPERATIONSTMT|JSON(CONSTRUCTOR|VALUE|FORMAT|RETURNING|ISPREDICATE)"
+    ")(EXPR)?$') END "
+    "FROM (SELECT prosqlbody::text FROM pg_proc "
+    "  WHERE proname = 'loomcache_load' AND pronamespace = pg_my_temp_schema()) body (tree)";
+enum { ANALYSIS_TREE, ANALYSIS_FUNCTIONS, ANALYSIS_TYPES, ANALYSIS_FAULT };
+
+/* This is the beginning of the next two queries. The parameters are the channel, the channel of the
+ * heartbeat, the filters, functions and types of `load`, and the body of the trigger function.
+ * Objects that are built in have ids below 16384. */
+static const char objects_sql[] =
+    "(text, text, json, oid[], oid[], text) AS WITH RECURSIVE "
+    "filters AS (SELECT f.*, attname, atttypid, (SELECT proname FROM pg_proc "
+    "    WHERE oid = op AND op < 16384) AS op_name "
+    "  FROM json_to_recordset($3) f (rel oid, attno int2, op oid, coll oid, param oid) "
+    /* A trigger does not see the value of a virtual column. */
+    "  LEFT JOIN pg_attribute ON attrelid = rel AND attnum = attno AND attno > 0 "
+    "    AND attgenerated <> 'v'), "
+    /* A table includes its partitions and its children. */
+    "family (rel, id_column, link) AS (SELECT rel, attname, NULL::text FROM filters UNION "
+    "  SELECT inhrelid, id_column, i.xmin::text FROM family, "
+    "  LATERAL (SELECT xmin, inhrelid FROM pg_inherits WHERE inhparent = rel OFFSET 0) i), "
+    "tables AS (SELECT * FROM family, LATERAL (SELECT xmin, relkind, relispartition, relnamespace, "
+    "  left(rel::regclass::text, 40) AS name FROM pg_class WHERE oid = rel OFFSET 0) c), "
+    "triggers AS (SELECT rel, id_column, t.* FROM family, LATERAL (SELECT tgtype, "
+    "    concat_ws(' ', t.oid, t.xmin, p.xmin) AS state "
+    "  FROM pg_trigger t JOIN pg_proc p ON p.oid = tgfoid WHERE tgrelid = rel AND tgenabled = 'A' "
+    "  AND tgqual IS NULL AND tgattr = '' AND tgargs = convert_to($1, getdatabaseencoding()) || "
+    "    decode('00', 'hex') || convert_to(id_column, getdatabaseencoding()) || "
+    "    decode('00', 'hex') "
+    "  AND proconfig = ARRAY['search_path=" PG_TRIGGER_SEARCH_PATH "'] AND (prosrc = $6 OR "
+    "    translate(prosrc, E' \\t\\r\\n', '') = translate($6, E' \\n', '')) OFFSET 0) t), "
+    /* The text of a value depends on all types of which it consists. */
+    "types (id) AS (SELECT unnest($5) UNION SELECT unnest((SELECT ARRAY[typelem, typbasetype] || "
+    "    ARRAY(SELECT atttypid FROM pg_attribute WHERE attrelid = typrelid AND attnum > 0) || "
+    "    ARRAY(SELECT rngsubtype FROM pg_range WHERE id IN (rngtypid, rngmultitypid)) "
+    "  FROM pg_type WHERE oid = id)) FROM types), "
+    /* to_json() and its relatives call a cast to json (114) or jsonb (3802) if the type has one. */
+    "functions AS (SELECT oid, proname, provolatile, prokind, prolang FROM pg_proc "
+    "  WHERE oid = ANY ($4 || ARRAY(SELECT castfunc FROM pg_cast WHERE casttarget IN (114, 3802) "
+    "    AND castsource = ANY (ARRAY(SELECT id FROM types WHERE id >= 16384))))), ";
+
+/* The result is the first reason for which a change could go unnoticed, or no row. */
+static const char faults_sql[] =
+    "faults (rank, reason) AS ("
+    "  SELECT 1, format('%s is a %s, whose changes no trigger reports. Select from tables', name, "
+    "    CASE relkind WHEN 'v' THEN 'view' WHEN 'm' THEN 'materialized view' "
+    "    WHEN 'f' THEN 'foreign table' ELSE 'special relation' END) "
+    "  FROM tables WHERE relkind NOT IN ('r', 'p') "
+    "  UNION ALL SELECT 2, format('row-level security applies to the table %s. Use a role that "
+    "bypasses it', name) FROM tables WHERE link IS NULL AND row_security_active(rel) "
+    /* Only a function in C (12 and 13) is trusted to be as immutable as it is declared. The listed
+     * functions are not immutable only because they depend on formats such as DateStyle. */
+    "  UNION ALL SELECT 3, format('the function %s() may depend on more than its arguments. Remove "
+    "it', proname) FROM functions WHERE NOT CASE WHEN oid >= 16384 "
+    "    THEN provolatile = 'i' AND prokind = 'f' AND prolang IN (12, 13) "
+    "    ELSE provolatile = 'i' OR proname ~ '^((row_|array_)?to_jsonb?|"
+    "jsonb?_(build_(object|array)|(object_)?agg)|concat(_ws)?|format|array_to_string|anytextcat|"
+    "textanycat|to_char|extract|date_part|date_trunc|convert_(to|from))$' END "
+    "  UNION ALL SELECT 4, format('a value of the type %s can change without its row. Remove it', "
+    "    id::regtype) FROM types WHERE id < 16384 AND id::regtype::text ~ '^(reg|aclitem)' "
+    /* Equal values of these types have the same text in every session, which is the only spelling
+     * that pg_why_misspelled() accepts. A domain has the output function of its base type. */
+    "  UNION ALL SELECT 5, format('an id of the type %s can have several spellings. Use an "
+    "integer, text, uuid or bytea', left(id::regtype::text, 40)) FROM filters, "
+    "    LATERAL (VALUES (atttypid), (param)) v (id) WHERE (SELECT typoutput::text FROM pg_type "
+    "    WHERE oid = id) !~ '^(int[248]|text|varchar|bpchar|uuid_|bytea)out$' "
+    "  UNION ALL SELECT 6, format('the collation %s gives an id several spellings. Use a "
+    "deterministic one', collname) FROM filters "
+    "    JOIN pg_collation ON oid = coll AND NOT collisdeterministic "
+    "  UNION ALL SELECT 7, format('no plain condition selects the rows of %s by their id. Add "
+    "WHERE column = $1, without a cast', left(rel::regclass::text, 40)) FROM filters "
+    "  WHERE (attname IS NOT NULL AND op_name ~ '^(int[248]+|text|bpchar|uuid_|bytea)eq$' AND "
+    "    param < 16384 AND (op_name = 'bpchareq') = (param = 'bpchar'::regtype)) IS NOT TRUE "
+    /* The types are AFTER INSERT OR UPDATE OR DELETE FOR EACH ROW, and AFTER TRUNCATE. A partition
+     * inherits only the first, but its TRUNCATE changes the digest. */
+    "  UNION ALL SELECT 8, format('a trigger for %s.%s is missing, disabled or modified. Run the "
+    "SQL of ''loomctl source trigger''', name, left(id_column, 19)) FROM ("
+    "    SELECT rel, id_column, tgtype FROM tables, (VALUES (29), (32)) v (tgtype) "
+    "    WHERE tgtype = 29 OR NOT relispartition EXCEPT SELECT rel, id_column, tgtype FROM triggers"
+    "  ) missing JOIN tables USING (rel, id_column)) "
+    "SELECT reason FROM faults ORDER BY rank, reason LIMIT 1";
+
+/* The result is a digest of everything that the analysis and the faults depend on, including the
+ * objects that could take over a name. Each change of a catalog row gives it a new xmin, so the
+ * digest also shows a change that was undone between two heartbeats. */
 static const char heartbeat_sql[] =
-    "WITH triggers AS (SELECT t.oid, tgrelid, tgtype, tgparentid, "
-    "  tgenabled IN ('O', 'A') AS is_on, "
-    "  concat_ws(' ', t.oid, t.xmin, c.xmin, p.xmin) AS state "
-    "  FROM pg_catalog.pg_trigger t JOIN pg_catalog.pg_class c ON c.oid = tgrelid "
-    "  JOIN pg_catalog.pg_proc p ON p.oid = tgfoid WHERE tgnargs > 0 AND "
-    "  position(convert_to($1, getdatabaseencoding()) || decode('00', 'hex') IN tgargs) = 1) "
-    "SELECT pg_backend_pid(), count(*), "
-    "  (SELECT min(faulty::regclass::text) FROM ("
-    "    SELECT tgrelid FROM triggers GROUP BY tgrelid "
-    "    HAVING NOT bool_and(is_on) OR (bool_and(tgparentid = 0) AND bit_or(tgtype) & 60 <> 60) "
-    "    UNION ALL SELECT oid FROM pg_catalog.pg_class WHERE oid = $3 AND relkind IN ('r', 'p') "
-    "    AND oid NOT IN (SELECT tgrelid FROM triggers)) tables (faulty)), "
-    "  encode(sha256(convert_to(string_agg(state, ',' ORDER BY oid), 'UTF8')), 'hex'), "
-    "  pg_notify($2, '') FROM triggers";
-enum { COLUMN_PID, COLUMN_N_TRIGGERS, COLUMN_FAULTY_TABLE, COLUMN_DIGEST };
+    "states (state) AS (SELECT state FROM triggers "
+    "  UNION ALL SELECT concat_ws(' ', rel, xmin, link, pg_table_is_visible(rel), "
+    "    row_security_active(rel), (SELECT xmin FROM pg_namespace WHERE oid = relnamespace)) "
+    "  FROM tables "
+    "  UNION ALL SELECT concat_ws(' ', attrelid, attnum, xmin) FROM pg_attribute WHERE attnum > 0 "
+    "    AND attrelid = ANY (ARRAY(SELECT rel FROM filters UNION "
+    "      SELECT (SELECT typrelid FROM pg_type WHERE oid = id) FROM types)) "
+    "  UNION ALL SELECT concat_ws(' ', oid, xmin) FROM pg_enum "
+    "    WHERE enumtypid = ANY (ARRAY(SELECT id FROM types)) "
+    "  UNION ALL SELECT concat_ws(' ', oid, xmin) FROM pg_proc "
+    "    WHERE proname = ANY (ARRAY(SELECT proname FROM functions)) "
+    "  UNION ALL SELECT concat_ws(' ', oid, xmin) FROM pg_operator WHERE oid >= 16384 "
+    "  UNION ALL SELECT current_schemas(false)::text "
+    /* These settings apply to each new session, but not to this one. */
+    "  UNION ALL SELECT xmin::text FROM pg_db_role_setting "
+    "    WHERE setrole IN (0, (SELECT oid FROM pg_roles WHERE rolname = session_user)) AND "
+    "    setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))) "
+    "SELECT encode(sha256(convert_to(string_agg(state, ',' ORDER BY state), 'UTF8')), 'hex'), "
+    "  pg_notify($2, '') FROM states";
 
 struct pg_listener {
-    const struct pg_options *options;
-    struct pg_worker *worker;
+    struct pg_options *options;
+    struct pg_schema *schema;
     struct pg_connection *connection;
     struct loom_source_changes *changes;
     char channel[PG_CHANNEL_MAX_BYTES + 1], heartbeat_channel[PG_CHANNEL_MAX_BYTES + 1];
     uint64_t n_changes;
     bool has_heartbeat; /* True if the notification of this call's heartbeat has arrived. */
+    bool is_altered;    /* True if the catalog has changed, which can change any row silently. */
 };
 
 /* ---- notifications --------------------------------------------------------------------------- */
@@ -89,6 +207,127 @@ static bool await_changes(struct pg_listener *listener)
     return true;
 }
 
+/* ---- the verification ------------------------------------------------------------------------ */
+
+static bool run_statement(struct pg_connection *connection, const char *action, const char *sql)
+{
+    PGresult *result = pg_query(connection, action, sql, NULL);
+    bool has_succeeded = result != NULL;
+
+    PQclear(result);
+    return has_succeeded;
+}
+
+/* The host keeps 200 bytes of a message, which must include the remedy. */
+static bool refuse_schema(struct pg_listener *listener, const char *reason)
+{
+    struct pg_schema *schema = listener->schema;
+
+    snprintf(schema->refusal, sizeof schema->refusal,
+             "cannot verify 'load': %.148s, or use ttl instead of listen", reason);
+    if (schema->pause_ms < REFUSAL_MAX_MS) schema->pause_ms += REFUSAL_STEP_MS;
+    schema->retry_ms = monotonic_now_ms() + schema->pause_ms;
+    return pg_fail(listener->connection, "%s", schema->refusal);
+}
+
+/* analyze_load() must run in a transaction, whose rollback removes the function. */
+static bool analyze_load(struct pg_listener *listener)
+{
+    static const char action[] = "analyze 'load'";
+    struct pg_connection *connection = listener->connection;
+    struct pg_schema *schema = listener->schema;
+    PGresult *definition = pg_query(connection, action, definition_sql, NULL);
+    bool is_defined = definition != NULL && PQntuples(definition) == 1 &&
+                      run_statement(connection, action, PQgetvalue(definition, 0, 0));
+    char reason[PG_MESSAGE_BYTES];
+
+    PQclear(definition);
+    if (!is_defined && strstr(connection->message, "SQLSTATE 42501") != NULL)
+        return refuse_schema(listener, "the role may not create a temporary function. Grant it "
+                                       "TEMPORARY on the database");
+    if (!is_defined && !connection->is_broken) {
+        snprintf(reason, sizeof reason, "%.120s. Use a plain SELECT", connection->message);
+        return refuse_schema(listener, reason);
+    }
+    if (!is_defined) return false;
+    PQclear(schema->analysis);
+    schema->analysis = pg_query(connection, action, analysis_sql,
+                                (const char *[]){listener->options->sql[PG_LOAD], NULL});
+    if (schema->analysis == NULL) return false;
+    if (!PQgetisnull(schema->analysis, 0, ANALYSIS_FAULT)) {
+        snprintf(reason, sizeof reason, "it %s. Use a plain SELECT",
+                 PQgetvalue(schema->analysis, 0, ANALYSIS_FAULT));
+        return refuse_schema(listener, reason);
+    }
+    return pg_tree_filters(PQgetvalue(schema->analysis, 0, ANALYSIS_TREE), schema->filters) ||
+           refuse_schema(listener, "it reads too many tables. Read at most 40");
+}
+
+static bool prepare_catalog_query(struct pg_connection *connection, const char *name,
+                                  const char *ending)
+{
+    char sql[32 + sizeof objects_sql + sizeof faults_sql + sizeof heartbeat_sql];
+
+    snprintf(sql, sizeof sql, "PREPARE %s %s%s", name, objects_sql, ending);
+    return run_statement(connection, "read the catalog", sql);
+}
+
+static PGresult *query_catalog(const struct pg_listener *listener, const char *name)
+{
+    const struct pg_schema *schema = listener->schema;
+    const char *const parameters[] = {listener->channel,
+                                      listener->heartbeat_channel,
+                                      schema->filters,
+                                      PQgetvalue(schema->analysis, 0, ANALYSIS_FUNCTIONS),
+                                      PQgetvalue(schema->analysis, 0, ANALYSIS_TYPES),
+                                      pg_trigger_body};
+
+    return pg_query_prepared(listener->connection, "read the catalog", name,
+                             sizeof parameters / sizeof *parameters, parameters);
+}
+
+static bool check_faults(struct pg_listener *listener)
+{
+    PGresult *result = query_catalog(listener, "faults");
+    bool is_sound = result != NULL &&
+                    (PQntuples(result) == 0 || refuse_schema(listener, PQgetvalue(result, 0, 0)));
+
+    PQclear(result);
+    return is_sound;
+}
+
+/* check_digest() also sends the notification of a heartbeat, unless it is rolled back. */
+static bool check_digest(struct pg_listener *listener)
+{
+    char *known = listener->schema->digest;
+    PGresult *result = query_catalog(listener, "heartbeat");
+
+    if (result == NULL) return false;
+    bool is_same = *known == '\0' || strcmp(known, PQgetvalue(result, 0, 0)) == 0;
+
+    snprintf(known, sizeof listener->schema->digest, "%s", PQgetvalue(result, 0, 0));
+    PQclear(result);
+    listener->is_altered |= !is_same;
+    return is_same || pg_fail(listener->connection, "the schema keeps changing, so a change may "
+                                                    "have had no notification");
+}
+
+/* The transaction keeps the tables locked from the analysis until the first digest. The check of
+ * the faults lies between that digest and the next, so it holds for as long as they are equal. */
+static bool verify_schema(struct pg_listener *listener)
+{
+    static const char action[] = "verify 'load'";
+    struct pg_connection *connection = listener->connection;
+
+    listener->schema->digest[0] = '\0';
+    return run_statement(connection, action, settings_sql) &&
+           prepare_catalog_query(connection, "heartbeat", heartbeat_sql) &&
+           prepare_catalog_query(connection, "faults", faults_sql) &&
+           run_statement(connection, action, "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE") &&
+           analyze_load(listener) && check_digest(listener) && check_faults(listener) &&
+           run_statement(connection, action, "ROLLBACK");
+}
+
 /* ---- the heartbeat --------------------------------------------------------------------------- */
 
 static bool listen_on_channel(struct pg_connection *connection, const char *channel)
@@ -100,51 +339,45 @@ static bool listen_on_channel(struct pg_connection *connection, const char *chan
         return pg_fail(connection, "invalid channel: %s", PQerrorMessage(connection->conn));
     snprintf(sql, sizeof sql, "LISTEN %s", name);
     PQfreemem(name);
-    PGresult *result = pg_query(connection, "listen", sql, NULL);
-    bool is_listening = result != NULL;
+    return run_statement(connection, "listen", sql);
+}
+
+static bool check_server(struct pg_connection *connection)
+{
+    if (PQserverVersion(connection->conn) < 140000)
+        return pg_fail(connection, "cannot listen before PostgreSQL 14. Upgrade it, or use ttl "
+                                   "instead of listen");
+    if (pg_is_standby(connection))
+        return pg_fail(connection, "cannot listen on a standby of PostgreSQL. Connect to the "
+                                   "primary, for example with target_session_attrs=read-write, or "
+                                   "use ttl instead of listen");
+    PGresult *result = pg_query(connection, "listen", "SELECT pg_backend_pid()", NULL);
+
+    if (result == NULL) return false;
+    /* A pooler invents the process id of a session. In transaction mode, it may deliver the
+     * heartbeat and yet drop the notifications that arrive between two transactions. */
+    bool is_direct = strtol(PQgetvalue(result, 0, 0), NULL, 10) == PQbackendPID(connection->conn);
 
     PQclear(result);
-    return is_listening;
+    return is_direct || pg_fail(connection, "cannot listen through a connection pooler, which may "
+                                            "drop notifications. Connect directly to PostgreSQL, "
+                                            "or use ttl instead of listen");
 }
 
 static bool subscribe(struct pg_listener *listener)
 {
     struct pg_connection *connection = listener->connection;
-    const char *is_standby = PQparameterStatus(connection->conn, "in_hot_standby");
 
-    if (is_standby != NULL && strcmp(is_standby, "on") == 0)
-        return pg_fail(connection, "cannot listen on a standby of PostgreSQL. Connect to the "
-                                   "primary, for example with target_session_attrs=read-write");
-    listener->worker->triggers_digest[0] = '\0';
-    /* The statement `load` is never run here. It reveals the table and the type of the id. */
-    return pg_set_statement_timeout(connection, listener->changes->timeout_ms) &&
-           pg_prepare(connection, PG_LOAD, listener->options->sql[PG_LOAD]) &&
-           listen_on_channel(connection, listener->heartbeat_channel) &&
-           listen_on_channel(connection, listener->channel);
-}
-
-static bool check_heartbeat(struct pg_listener *listener, const PGresult *result)
-{
-    struct pg_connection *connection = listener->connection;
-    char *known_digest = listener->worker->triggers_digest;
-    const char *digest = PQgetvalue(result, 0, COLUMN_DIGEST);
-
-    /* A pooler invents the process id of a session. In transaction mode, it may deliver the
-     * heartbeat and yet drop the notifications that arrive between two transactions. */
-    if (strtol(PQgetvalue(result, 0, COLUMN_PID), NULL, 10) != PQbackendPID(connection->conn))
-        return pg_fail(connection, "cannot listen through a connection pooler, which may drop "
-                                   "notifications. Connect directly to PostgreSQL");
-    if (strcmp(PQgetvalue(result, 0, COLUMN_N_TRIGGERS), "0") == 0)
-        return pg_fail(connection, "no trigger notifies the channel %s. " TRIGGER_REMEDY,
-                       listener->channel);
-    if (!PQgetisnull(result, 0, COLUMN_FAULTY_TABLE))
-        return pg_fail(connection,
-                       "a trigger is missing or disabled on the table %.80s. " TRIGGER_REMEDY,
-                       PQgetvalue(result, 0, COLUMN_FAULTY_TABLE));
-    if (*known_digest != '\0' && strcmp(known_digest, digest) != 0)
-        return pg_fail(connection, "a trigger or its table was altered, so a change may have had "
-                                   "no notification");
-    snprintf(known_digest, sizeof listener->worker->triggers_digest, "%s", digest);
+    /* The statement `load` is never run here. It reveals the type of the id. */
+    if (!check_server(connection) ||
+        !pg_set_statement_timeout(connection, listener->changes->timeout_ms) ||
+        !pg_prepare(connection, PG_LOAD, listener->options->sql[PG_LOAD]) ||
+        !verify_schema(listener) || !listen_on_channel(connection, listener->heartbeat_channel) ||
+        !listen_on_channel(connection, listener->channel))
+        return false;
+    listener->schema->pause_ms = 0;
+    listener->options->is_subscribed = true;
+    listener->options->n_subscriptions++;
     return true;
 }
 
@@ -154,19 +387,15 @@ static bool run_heartbeat(struct pg_listener *listener)
 {
     struct pg_connection *connection = listener->connection;
     bool is_subscribed = connection->conn != NULL;
-    char table[16];
 
+    if (monotonic_now_ms() < listener->schema->retry_ms)
+        return pg_fail(connection, "%s", listener->schema->refusal);
     if (!pg_connect(connection, listener->options->conninfo)) return false;
     snprintf(listener->heartbeat_channel, sizeof listener->heartbeat_channel,
              "loomcache heartbeat %d", PQbackendPID(connection->conn));
-    if (!is_subscribed && !subscribe(listener)) return false;
-    snprintf(table, sizeof table, "%u", connection->prepared[PG_LOAD].table);
-    PGresult *result =
-        pg_query(connection, "send the heartbeat", heartbeat_sql,
-                 (const char *[]){listener->channel, listener->heartbeat_channel, table, NULL});
-    bool is_valid = result != NULL && check_heartbeat(listener, result);
+    listener->has_heartbeat = false;
+    bool is_valid = (is_subscribed || subscribe(listener)) && check_digest(listener);
 
-    PQclear(result);
     while (is_valid) {
         drain_notifications(listener);
         if (listener->has_heartbeat) return true;
@@ -177,10 +406,12 @@ static bool run_heartbeat(struct pg_listener *listener)
 
 void pg_listen(void *self, void *worker, struct loom_source_changes *changes)
 {
-    const struct pg_options *options = self;
+    struct pg_options *options = self;
     struct pg_connection *connection = &((struct pg_worker *)worker)->connection;
-    struct pg_listener listener = {
-        .options = options, .worker = worker, .connection = connection, .changes = changes};
+    struct pg_listener listener = {.options = options,
+                                   .schema = &((struct pg_worker *)worker)->schema,
+                                   .connection = connection,
+                                   .changes = changes};
     bool is_default = *options->channel == '\0';
 
     if (snprintf(listener.channel, sizeof listener.channel, "%s%s", is_default ? "loomcache_" : "",
@@ -192,10 +423,19 @@ void pg_listen(void *self, void *worker, struct loom_source_changes *changes)
     connection->deadline_ms = monotonic_now_ms() + changes->timeout_ms;
     connection->on_wait = drain_notifications;
     connection->on_wait_arg = &listener;
-    if (!(changes->is_heartbeat ? run_heartbeat(&listener) : await_changes(&listener))) {
+    bool has_succeeded =
+        changes->is_heartbeat ? run_heartbeat(&listener) : await_changes(&listener);
+
+    /* A migration is a failure only if a new session cannot verify its result. */
+    if (listener.is_altered) {
+        pg_disconnect(connection);
+        has_succeeded = run_heartbeat(&listener);
+    }
+    if (!has_succeeded) {
+        options->is_subscribed = false;
         pg_disconnect(connection);
         changes->failed(changes, "%s", connection->message);
-    } else if (listener.n_changes > REPORTS_MAX) {
+    } else if (listener.is_altered || listener.n_changes > REPORTS_MAX) {
         changes->changed(changes, NULL, 0);
     }
     connection->on_wait = NULL;

@@ -2,7 +2,6 @@
 #include <string.h>
 
 #include "postgres.h"
-#include "syntax.h"
 
 /* If a password in a URI has an unescaped "@" or "/", libpq takes a part of it for the host or the
  * port, and quotes that part in its errors. A leading "@" denotes an abstract socket. */
@@ -85,6 +84,7 @@ static void close_pg_worker(void *self, void *worker)
     (void)self;
     pg_disconnect(connection);
     pg_connector_abandon(connection->connector);
+    PQclear(((struct pg_worker *)worker)->schema.analysis);
 }
 
 static const struct loom_option options[] = {

@@ -1,7 +1,9 @@
-/* This file splits an SQL statement into words (syntax.h). */
+/* This file splits an SQL statement into words, and reads its parse tree (syntax.h). */
 #include "syntax.h"
 
 #include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 static bool is_word_byte(char c) { return isalnum((unsigned char)c) || c == '_' || (c & 0x80); }
@@ -77,4 +79,112 @@ bool pg_is_row_command(const char *text)
 {
     return pg_sql_begins_with(text, "INSERT") || pg_sql_begins_with(text, "UPDATE") ||
            pg_sql_begins_with(text, "DELETE") || pg_sql_begins_with(text, "MERGE");
+}
+
+/* ---- the parse tree -------------------------------------------------------------------------- */
+
+/* An item is a word, a node such as {VAR :varno 1 :varattno 2}, or a list of items in parentheses.
+ * next_item() skips one item. It stops at the bracket that ends the enclosing item. */
+static const char *next_item(const char *at)
+{
+    for (int depth = 0; *at != '\0' && (depth > 0 || strchr(" )}", *at) == NULL); at++) {
+        if (*at == '\\' && at[1] != '\0') at++;
+        else depth += (*at == '(' || *at == '{') - (*at == ')' || *at == '}');
+    }
+    return at + strspn(at, " ");
+}
+
+static bool is_word(const char *at, const char *word)
+{
+    return strncmp(at, word, strlen(word)) == 0 && at[strlen(word)] == ' ';
+}
+
+/* field_of() returns the value of a field, or "" if the item is not a node that has the field. */
+static const char *field_of(const char *node, const char *name)
+{
+    if (*node != '{') return "";
+    for (const char *at = node + 1; strchr(")}", *at) == NULL; at = next_item(at))
+        if (is_word(at, name)) return next_item(at);
+    return "";
+}
+
+/* number_of() returns -1 if the field is missing. */
+static long long number_of(const char *node, const char *name)
+{
+    const char *value = field_of(node, name);
+
+    return *value != '\0' ? strtoll(value, NULL, 10) : -1;
+}
+
+static const char *first_of(const char *node, const char *list_name)
+{
+    const char *list = field_of(node, list_name);
+
+    return *list == '(' ? list + 1 : "";
+}
+
+/* A RELABELTYPE is a cast that keeps the bytes of the value, such as varchar to text. */
+static const char *without_relabeling(const char *node)
+{
+    while (is_word(node, "{RELABELTYPE")) node = field_of(node, ":arg");
+    return node;
+}
+
+struct tree_filter {
+    const char *comparison, *column, *parameter;
+};
+
+/* find_filter() searches a conjunction for a comparison of $1 with a column of the relation that
+ * has this position in the range table. PostgreSQL has limited the depth of the recursion. */
+static bool find_filter(const char *condition, int position, struct tree_filter *ret)
+{
+    const char *first = first_of(condition, ":args");
+
+    if (is_word(condition, "{BOOLEXPR") && is_word(field_of(condition, ":boolop"), "and"))
+        for (const char *arg = first; *arg == '{'; arg = next_item(arg))
+            if (find_filter(arg, position, ret)) return true;
+    if (!is_word(condition, "{OPEXPR")) return false;
+    const char *left = without_relabeling(first), *right = without_relabeling(next_item(first));
+
+    *ret = is_word(left, "{VAR") ? (struct tree_filter){condition, left, right}
+                                 : (struct tree_filter){condition, right, left};
+    return number_of(ret->column, ":varno") == position &&
+           number_of(ret->column, ":varlevelsup") == 0 &&
+           number_of(ret->parameter, ":paramkind") == 0 &&
+           number_of(ret->parameter, ":paramid") == 1;
+}
+
+static void print_filters(FILE *out, const char *query)
+{
+    const char *where = field_of(field_of(query, ":jointree"), ":quals");
+    int position = 1;
+
+    for (const char *at = first_of(query, ":rtable"); *at == '{'; at = next_item(at), position++) {
+        struct tree_filter filter;
+
+        if (number_of(at, ":relid") <= 0) continue;
+        fprintf(out, "%s{\"rel\":%lld", ftell(out) > 1 ? "," : "", number_of(at, ":relid"));
+        if (find_filter(where, position, &filter))
+            fprintf(out, ",\"attno\":%lld,\"op\":%lld,\"coll\":%lld,\"param\":%lld",
+                    number_of(filter.column, ":varattno"),
+                    number_of(filter.comparison, ":opfuncid"),
+                    number_of(filter.comparison, ":inputcollid"),
+                    number_of(filter.parameter, ":paramtype"));
+        fputc('}', out);
+    }
+}
+
+bool pg_tree_filters(const char *tree, char ret[PG_FILTERS_BYTES])
+{
+    FILE *out = fmemopen(ret, PG_FILTERS_BYTES, "w");
+
+    if (out == NULL) return false;
+    fputc('[', out);
+    /* A name cannot imitate a node, because a backslash precedes each of its spaces. */
+    for (const char *at = tree; (at = strstr(at, "{QUERY :commandType ")) != NULL; at++)
+        print_filters(out, at);
+    fputc(']', out);
+    bool fits = fflush(out) == 0 && !ferror(out) && ftell(out) < PG_FILTERS_BYTES - 1;
+
+    return fclose(out) == 0 && fits;
 }

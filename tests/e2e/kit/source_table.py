@@ -1,8 +1,10 @@
 """This module puts nodes of every kind in front of a PostgreSQL table whose loads a test can count and delay."""
 import contextlib
 
+from kit import doctor
 from kit.postgres import Postgres
 from kit.until import until
+from kit.wire import Refused
 
 # load_row() reads the row before it waits, so that a delayed load returns an old value.
 SCHEMA = """
@@ -57,3 +59,14 @@ class Table(Postgres):
 def total(nodes, field):
     """Returns the sum of an INFO field over the running nodes."""
     return sum(node.info()[field] for node in nodes if node is not None)
+
+
+def await_cached(nodes, name, key):
+    """Waits until all nodes listen to the source, and the first returns the key without a load."""
+    def is_hit():
+        n_before = total(nodes, f"source_{name}_load_calls")
+        return not isinstance(wire.ask("GET", key), Refused) and total(nodes, f"source_{name}_load_calls") == n_before
+    until(lambda: total(nodes, f"source_{name}_listening") == len(nodes),
+          lambda: f"the source {name} to listen: {doctor.report(nodes[0])}")
+    with nodes[0].wire() as wire:
+        until(is_hit, f"{key} to be cached")

@@ -15,9 +15,11 @@ import pytest
 import yaml
 
 from kit import source_plugin, where
+from kit.loomctl import ctl
 from kit.pki import Authority
 from kit.postgres import Postgres
 from kit.source_plugin import configuration_error, load_error, rejected_ids, write
+from kit.source_table import await_cached
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -64,10 +66,11 @@ def assert_refused(reply, *words):
 
 
 class Relay:
-    """Relay forwards connections to the server. It can lose the reply to a commit, or act like a pooler."""
+    """Relay forwards connections to the server. It can lose the reply to a commit, or pose as another server."""
 
     def __init__(self, scene, database, changes_pid=False):
         self.server_port, self.changes_pid, self.loses_commit, self.n_syncs = database.port, changes_pid, False, 0
+        self.is_standby = False
         listener = socket.create_server(("127.0.0.1", 0))
         self.conninfo = f"{database.conninfo} port={listener.getsockname()[1]} sslmode=disable gssencmode=disable"
         scene.cleanups += [lambda: (listener.shutdown(socket.SHUT_RDWR), listener.close())]
@@ -88,6 +91,8 @@ class Relay:
                     return
                 elif self.changes_pid:
                     data = re.sub(rb"K\0\0\0\x0c....", b"K" + struct.pack(">II", 12, 1), data, flags=re.S)
+                elif self.is_standby:
+                    data = data.replace(b"\x17in_hot_standby\0off\0", b"\x16in_hot_standby\0on\0")
                 (server if source is client else client).sendall(data)
 
 
@@ -381,58 +386,37 @@ def test_invalid_options(scene):
         assert expected in error and "hunter2" not in error, error
 
 
-# A transaction can set test.is_silent to change rows without a notification, which shows what the node has cached.
-NOTIFY = """
-CREATE FUNCTION notify() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
-    IF current_setting('test.is_silent', true) = 'on' THEN RETURN NULL; END IF;
-    PERFORM pg_notify(TG_ARGV[0], CASE TG_LEVEL WHEN 'ROW' THEN coalesce(NEW.id, OLD.id)::text ELSE '' END);
-    RETURN NULL;
-END $$;"""
-TRIGGERS = """
-CREATE TRIGGER changed AFTER INSERT OR UPDATE OR DELETE ON {0} FOR EACH ROW EXECUTE FUNCTION notify('{1}', 'id');
-CREATE TRIGGER emptied AFTER TRUNCATE ON {0} EXECUTE FUNCTION notify('{1}', 'id');""".format
 LISTENS = {"listen": "true", "max_staleness": "1s", "ttl": "1h", "absent_ttl": "1h"}
-SILENTLY = "SET LOCAL test.is_silent = on;"
+
+
+def triggers(table, channel="loomcache_r"):
+    return ctl(None, "source", "trigger", "r", table, "id", "--channel", channel)[0]
 
 
 def await_value(wire, key, value):
     until(lambda: wire.ask("GET", key) == value, f"{key} to become {value}")
 
 
-def await_trust(database, wire, key="r:a", table="items"):
-    """Waits until the node serves the key from its cache for longer than it could without heartbeats."""
-    def is_trusted():
-        database.sql(f"{SILENTLY} UPDATE {table} SET value = 'cached'")
-        wire.ask("DEL", key)
-        wire.ask("GET", key)
-        database.sql(f"{SILENTLY} UPDATE {table} SET value = 'silent'")
-        for _ in range(2):
-            [(now,)] = database.sql("SELECT now()")
-            until(lambda: database.sql(f"SELECT 1 {SESSIONS} AND query ~ 'pg_trigger' AND query_start > %s", now),
-                  "a heartbeat")
-        return wire.ask("GET", key) == b"cached"
-    until(is_trusted, "the node to trust its cache")
-
-
 @pytest.mark.slow
 def test_notifications_invalidate_rows(scene):
     database = with_table(scene)
-    database.sql(f"""{NOTIFY} {TRIGGERS("items", "loomcache_r")}
-                     CREATE TABLE blobs (id bytea, value text); {TRIGGERS("blobs", 'Other "one"')}
-                     INSERT INTO items VALUES ('a'); INSERT INTO blobs VALUES ('a')""")
-    _, wire = with_sections(scene, database, r=LISTENS,
-                            blob={**LISTENS, "load": LOAD.replace("items", "blobs"), "channel": 'Other "one"'})
-    await_trust(database, wire)
+    database.sql(f"""{triggers("items")} CREATE TABLE blobs (id bytea, value text); {triggers("blobs", 'Other "one"')}
+                     INSERT INTO items VALUES ('a', 'old'); INSERT INTO blobs VALUES ('a', 'old')""")
+    patient = {**LISTENS, "max_staleness": "1h"}
+    node, wire = with_sections(scene, database, r=patient,
+                               blob={**patient, "load": LOAD.replace("items", "blobs"), "channel": 'Other "one"'})
+    await_cached([node], "r", "r:a")
     for change, value in (("INSERT INTO items VALUES ('b', 'new')", b"new"),
                           ("DELETE FROM items WHERE id = 'b'", None)):
         assert wire.ask("GET", "r:b") != value
         database.sql(change)
         await_value(wire, "r:b", value)
     database.sql("NOTIFY loomcache_r, ''")
-    await_value(wire, "r:a", b"silent")
+    until(lambda: node.info()["source_r_dropped_rows"], "the rows to be dropped")
+    await_cached([node], "r", "r:a")
     database.sql("TRUNCATE items")
     await_value(wire, "r:a", None)
-    await_trust(database, wire, "blob:a", "blobs")
+    await_cached([node], "blob", "blob:a")
     database.sql("UPDATE blobs SET value = 'new'")
     await_value(wire, "blob:a", b"new")
 
@@ -440,7 +424,7 @@ def test_notifications_invalidate_rows(scene):
 @pytest.mark.slow
 def test_a_lower_max_staleness_applies_at_once(scene):
     database = with_table(scene)
-    database.sql(f"{NOTIFY} {TRIGGERS('items', 'loomcache_r')} INSERT INTO items VALUES ('a', 'old')")
+    database.sql(f"{triggers('items')} INSERT INTO items VALUES ('a', 'old')")
     patient = {**LISTENS, "max_staleness": "1d"}
     node, wire = with_sections(scene, database, r=patient, deaf=patient)
     node.wait_log("notifications started: source r")
@@ -449,13 +433,16 @@ def test_a_lower_max_staleness_applies_at_once(scene):
     for name in ("r", "deaf"):
         assert wire.ask("CONFIG", "SET", f"source.{name}.max_staleness", "1s") == "OK"
     await_value(wire, "deaf:b", b"new")
-    await_trust(database, wire)
+    [(now,)] = database.sql("SELECT now()")
+    until(lambda: database.sql(f"SELECT 1 {SESSIONS} AND query ~ '^PREPARE heartbeat' AND query_start > %s "
+                               "AND backend_start < %s", now, now), "a heartbeat")
+    await_cached([node], "r", "r:a")
 
 
 @pytest.mark.slow
 def test_a_new_row_reaches_a_client_that_has_cached_its_absence(scene):
     database = with_table(scene)
-    database.sql(f"{NOTIFY} {TRIGGERS('items', 'loomcache_r')}")
+    database.sql(triggers("items"))
     node, wire = with_sections(scene, database, r={**LISTENS, "absent_ttl": "100ms", "max_staleness": "1h"})
     node.wait_log("notifications started")
     await_value(wire, "r:b", None)
@@ -471,40 +458,16 @@ def test_a_new_row_reaches_a_client_that_has_cached_its_absence(scene):
 
 
 @pytest.mark.slow
-def test_a_change_without_a_notification_is_detected(scene):
+def test_a_pooler_and_a_standby_are_refused(scene):
     database = with_table(scene)
-    install, pooler = TRIGGERS("items", "loomcache_r"), Relay(scene, database, changes_pid=True)
-    database.sql(f"{NOTIFY} INSERT INTO items VALUES ('a')")
-    node, wire = with_sections(scene, database, r=LISTENS)
-    node.wait_log("no trigger notifies the channel loomcache_r. Run the SQL that 'loomctl source trigger' prints")
-    database.sql(install)
-    # Each fault is one transaction, so no heartbeat can see a state in the middle.
-    for fault, repair in (
-            ("ALTER TABLE items DISABLE TRIGGER changed; {}; ALTER TABLE items ENABLE TRIGGER changed", None),
-            ("DROP TRIGGER changed ON items; {}", f"DROP TRIGGER emptied ON items; {install}")):
-        await_trust(database, wire)
-        database.sql(fault.format("UPDATE items SET value = 'new'"))
-        await_value(wire, "r:a", b"new")
-        if repair:
-            database.sql("UPDATE items SET value = 'newer'")
-            await_value(wire, "r:a", b"newer")
-            database.sql(repair)
+    database.sql(triggers("items"))
+    pooler = Relay(scene, database, changes_pid=True)
     with_sections(scene, database, r={**LISTENS, "connection": pooler.conninfo})[0].wait_log("connection pooler")
-
-
-@pytest.mark.long
-def test_unusable_triggers_and_servers_are_named(scene):
-    database = with_table(scene)
-    faults = {"disabled": "ALTER TABLE disabled DISABLE TRIGGER changed",
-              "replica": "ALTER TABLE replica ENABLE REPLICA TRIGGER changed",
-              "partial": "DROP TRIGGER emptied ON partial",
-              "swapped": "ALTER TABLE swapped RENAME TO former; CREATE TABLE swapped (LIKE items)"}
-    database.sql(NOTIFY + "".join(f"CREATE TABLE {name} (LIKE items); {TRIGGERS(name, f'loomcache_{name}')} {fault};"
-                                  for name, fault in faults.items()))
-    node, _ = with_sections(scene, database,
-                            **{name: {**LISTENS, "load": LOAD.replace("items", name)} for name in faults})
-    for name in faults:
-        node.wait_log(f"missing or disabled on the table {name}. Run the SQL that 'loomctl source trigger' prints")
+    balancer = Relay(scene, database)
+    node, wire = with_sections(scene, database, r={**LISTENS, "connection": balancer.conninfo})
+    node.wait_log("notifications started")
+    balancer.is_standby = True
+    assert "cannot use a standby" in load_error(wire, "r:a")
     database.stop()
     (database.data / "standby.signal").touch()
     database.start()
@@ -514,24 +477,24 @@ def test_unusable_triggers_and_servers_are_named(scene):
 @pytest.mark.long
 def test_a_paused_server_and_a_million_notifications(scene):
     database = with_table(scene)
-    database.sql(f"""{NOTIFY} CREATE TABLE parts (LIKE items) PARTITION BY LIST (id);
-                     CREATE TABLE part PARTITION OF parts DEFAULT; {TRIGGERS("parts", "loomcache_r")}
+    database.sql(f"""CREATE TABLE parts (LIKE items) PARTITION BY LIST (id);
+                     CREATE TABLE part PARTITION OF parts DEFAULT; {triggers("parts")}
                      INSERT INTO parts VALUES ('a')""")
     node, wire = with_sections(scene, database, r={**LISTENS, "timeout": "1s", "load": LOAD.replace("items", "parts")})
 
     def peak_kib():
         with open(f"/proc/{node.process.pid}/status", encoding="ascii") as status:
             return int(re.search(r"VmHWM:\s*(\d+)", status.read())[1])
-    await_trust(database, wire, table="parts")
+    await_cached([node], "r", "r:a")
     database.pause()
     until(lambda: isinstance(wire.ask("GET", "r:a"), Refused), "the node to distrust the row")
     database.resume()
-    await_trust(database, wire, table="parts")
+    await_cached([node], "r", "r:a")
     before_kib = peak_kib()
     database.sql("SELECT count(pg_notify('loomcache_r', lpad(i::text, 50))) FROM generate_series(1, 1000000) i;"
                  "UPDATE parts SET value = 'last'")
     await_value(wire, "r:a", b"last")
-    await_trust(database, wire, table="parts")
+    await_cached([node], "r", "r:a")
     assert where.sanitized() or peak_kib() - before_kib < 32 << 10
 
 

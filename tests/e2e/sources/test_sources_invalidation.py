@@ -25,7 +25,14 @@ MAX_STALENESS_S = .4
 IDS = "a", "b", "c"
 # The source s has each row as a string, and the source h as a hash.
 READS = [(name, words) for name in IDS for words in (("GET", f"s:{name}"), ("HGET", f"h:{name}", "value"))]
-LISTENERS = "FROM pg_stat_activity WHERE application_name = 'loomcache' AND query LIKE 'WITH triggers%%'"
+LISTENERS = "FROM pg_stat_activity WHERE application_name = 'loomcache' AND query LIKE 'PREPARE heartbeat%%'"
+# The listener refuses load_row(), but trusts these declarations. count() delays their calls until the row is read.
+DISGUISES = """
+CREATE FUNCTION count_load(oid) RETURNS bigint IMMUTABLE LANGUAGE internal AS 'nextval_oid';
+CREATE FUNCTION await_lock(bigint) RETURNS void IMMUTABLE LANGUAGE internal AS 'pg_advisory_xact_lock_shared_int8';
+SELECT 'loads'::regclass::oid"""
+LOAD = ("SELECT min(value) FROM items WHERE id = $1 "
+        "HAVING count_load({} + 0 * count(*)) || await_lock(hashtext($1) + 0 * count(*))::text <> ''")
 NO_ANSWER = "IOERR source", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "UNCERTAIN"
 Change = collections.namedtuple("Change", "value began committed")
 Read = collections.namedtuple("Read", "node words value began ended")
@@ -38,6 +45,7 @@ class Site:
         self.table, self.serial = Table(scene), itertools.count()
         self.triggers = "".join(ctl(None, "source", "trigger", name, "items", "id")[0] for name in "sh")
         self.table.sql(self.triggers)
+        strings["load"] = LOAD.format(self.table.sql(DISGUISES)[0][0])
         both = {"listen": "true", "max_staleness": f"{MAX_STALENESS_S * 1000:.0f}ms", "ttl": "1h", "absent_ttl": "1h",
                 "timeout": timeout}
         started = start_all(server__threads=1, **self.table.section("s", **both, **strings), **self.table.section(
