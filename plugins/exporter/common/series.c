@@ -1,10 +1,15 @@
 /* This file implements the helpers for metrics exporters that series.h describes. */
 #include "series.h"
 
+#include <loomcache/discovery.h>
+
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+
+#define CLIENT_PORT_DEFAULT 7654
 
 static uint64_t hash(uint64_t h, const void *at, size_t bytes)
 {
@@ -92,4 +97,21 @@ const char *series_number(double value, char at[SERIES_NUMBER_MAX])
         if (strtod(at, NULL) == value) break;
     }
     return at;
+}
+
+void series_node(const struct loom_host *host, const struct loom_metric *const *all, size_t n,
+                 char ret[SERIES_NODE_MAX])
+{
+    const struct loom_node *node = host->extension(host, LOOM_EXT_NODE);
+    unsigned port = node != NULL ? node->self(host)->port : CLIENT_PORT_DEFAULT;
+    char machine[SERIES_NODE_MAX] = "";
+    const char *label = NULL;
+
+    ret[0] = '\0';
+    for (size_t i = 0; i < n && label == NULL; i++)
+        if (strcmp(all[i]->name, "loomcache_info") == 0) label = strstr(all[i]->labels, "node=");
+    if (label == NULL || sscanf(label, "node=\"%64[^\"]", ret) != 1) return;
+    gethostname(machine, sizeof machine - 1);
+    if (port != CLIENT_PORT_DEFAULT && strcmp(ret, machine) == 0)
+        snprintf(ret + strlen(ret), SERIES_NODE_MAX - strlen(ret), ":%u", port);
 }

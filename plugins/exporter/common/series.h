@@ -12,6 +12,7 @@
 
 #define SERIES_MAX (1u << 18) /* Maximum number of entries in a table. */
 #define SERIES_NUMBER_MAX 32  /* Buffer size for a formatted number, including the NUL. */
+#define SERIES_NODE_MAX 72    /* Buffer size for the name of a node, including the NUL. */
 
 /* series_key() returns the key of a series, which is never 0. labels may be NULL. part
  * distinguishes the buckets or quantiles of one metric. */
@@ -41,6 +42,13 @@ bool series_add(struct series *series, uint64_t key, double value);
 /* series_number() formats value as the shortest decimal that parses back to the same value, or as
  * "NaN", "+Inf" or "-Inf". It returns `at`. */
 const char *series_number(double value, char at[SERIES_NUMBER_MAX]);
+
+/* series_node() writes the name that distinguishes this node's metrics at a shared receiver, or ""
+ * if the n metrics lack loomcache_info. The name is node.id. The nodes of one machine have the same
+ * default id, so that id is followed by the client port, as in web-1:7655, unless the port is the
+ * default too. [control] */
+void series_node(const struct loom_host *host, const struct loom_metric *const *all, size_t n,
+                 char ret[SERIES_NODE_MAX]);
 
 /* series_n_buckets() returns the number of buckets of a histogram, or 0 if the metric has no
  * buckets. */

@@ -4,5 +4,6 @@ if(NOT CURL_FOUND)
     return()
 endif()
 loomcache_add_plugin(exporter_otlp
-    otlp.c encode.c ../../common/pairs.c ../../common/http_client.c
+    otlp.c encode.c ../common/gauges.c ../common/series.c
+    ../../common/pairs.c ../../common/http_client.c
     LIBS PkgConfig::CURL PkgConfig::JANSSON Threads::Threads m)

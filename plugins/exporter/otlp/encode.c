@@ -9,7 +9,8 @@
 
 #include "../common/series.h"
 
-#define CUMULATIVE 2 /* AGGREGATION_TEMPORALITY_CUMULATIVE */
+#define CUMULATIVE 2        /* AGGREGATION_TEMPORALITY_CUMULATIVE */
+#define NO_RECORDED_VALUE 1 /* DATA_POINT_FLAGS_NO_RECORDED_VALUE_MASK */
 #define LABELS_BYTES 4096
 #define NS_PER_MS 1000000u
 
@@ -122,6 +123,37 @@ static json_t *encode_metric(const struct loom_metric *series, json_t *points)
     return NULL;
 }
 
+struct ended_gauges {
+    struct otlp_sample *sample;
+    json_t *metrics;
+};
+
+/* points_of_gauge() returns the points of a gauge, which it adds to the metrics if necessary. */
+static json_t *points_of_gauge(json_t *metrics, const struct loom_metric *series)
+{
+    size_t i = 0;
+
+    for (; i < json_array_size(metrics); i++)
+        if (strcmp(json_string_value(json_object_get(json_array_get(metrics, i), "name")),
+                   series->name) == 0)
+            break;
+    if (i == json_array_size(metrics))
+        json_array_append_new(metrics, encode_metric(series, json_array()));
+    return json_object_get(json_object_get(json_array_get(metrics, i), "gauge"), "dataPoints");
+}
+
+/* A receiver that ignores the flag reads the value 0. */
+static void add_ended_gauge(void *arg, const char *name, const char *labels)
+{
+    const struct loom_metric series = {.kind = LOOM_METRIC_GAUGE, .name = name, .labels = labels};
+    struct ended_gauges *ended = arg;
+    json_t *point = encode_point(ended->sample, &series);
+
+    json_object_set_new(point, "flags", json_integer(NO_RECORDED_VALUE));
+    if (json_array_append_new(points_of_gauge(ended->metrics, &series), point) != 0)
+        ended->sample->n_omitted++;
+}
+
 static json_t *encode_metrics(struct otlp_sample *sample)
 {
     const struct loom_metric *const *all = sample->all;
@@ -139,6 +171,11 @@ static json_t *encode_metrics(struct otlp_sample *sample)
         else if (json_array_append_new(metrics, encode_metric(all[first], points)) != 0)
             sample->n_omitted += n_points;
     }
+    for (size_t i = 0; i < sample->n; i++)
+        if (all[i]->kind == LOOM_METRIC_GAUGE)
+            gauges_note(sample->gauges, sample->host, all[i]->name, all[i]->labels);
+    gauges_sweep(sample->gauges, sample->host, sample->is_failing, add_ended_gauge,
+                 &(struct ended_gauges){sample, metrics});
     return metrics;
 }
 
@@ -181,17 +218,19 @@ static const struct loom_metric *find_series(const struct otlp_sample *sample, c
     return NULL;
 }
 
-/* The node's name and version are available to an exporter only as labels of loomcache_info. */
+/* The node's version is available to an exporter only as a label of loomcache_info. */
 static json_t *encode_resource(const struct otlp_sample *sample, const struct pairs *pairs)
 {
     const struct loom_metric *info = find_series(sample, "loomcache_info");
     json_t *attributes = otlp_attributes(pairs), *labels = json_array();
-    bool is_complete =
-        add_default(attributes, "service.name", "loomcache") &&
-        (info == NULL ||
-         (add_labels(labels, info->labels) &&
-          add_default(attributes, "service.instance.id", attribute_value(labels, "node")) &&
-          add_default(attributes, "service.version", attribute_value(labels, "version"))));
+    char node[SERIES_NODE_MAX];
+
+    series_node(sample->host, sample->all, sample->n, node);
+    bool is_complete = add_default(attributes, "service.name", "loomcache") &&
+                       (info == NULL || (add_labels(labels, info->labels) &&
+                                         add_default(attributes, "service.instance.id", node) &&
+                                         add_default(attributes, "service.version",
+                                                     attribute_value(labels, "version"))));
 
     json_decref(labels);
     if (is_complete) return json_pack("{s:o}", "attributes", attributes);

@@ -1,6 +1,6 @@
 /* These functions convert a sample of the metrics to the JSON encoding of OTLP.
  *
- * Thread: [any-thread]. */
+ * Thread: [control]. */
 #ifndef PLUGINS_EXPORTER_OTLP_ENCODE_H
 #define PLUGINS_EXPORTER_OTLP_ENCODE_H
 
@@ -9,8 +9,12 @@
 #include <jansson.h>
 
 #include "../../common/pairs.h"
+#include "../common/gauges.h"
 
 struct otlp_sample {
+    const struct loom_host *host;
+    struct gauges *gauges; /* The gauges of earlier samples. otlp_encode() updates the table. */
+    bool is_failing;       /* True if the previous export has failed. */
     const struct loom_metric *const *all;
     size_t n;
     uint64_t now_ms; /* The Unix time of the sample. */

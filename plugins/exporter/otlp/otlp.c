@@ -21,6 +21,7 @@ struct otlp {
     const struct loom_host *host;
     const struct loom_metrics *source;
     struct http_client http;
+    struct gauges gauges;
     uint64_t timer;
     uint64_t *n_sent, *n_failed, *n_skipped, *n_omitted, *failing;
     char *body; /* The body of the request in progress, or NULL. */
@@ -98,7 +99,10 @@ static void on_exported(void *arg, const struct http_client_result *result)
 
 static bool encode_body(struct otlp *otlp)
 {
-    struct otlp_sample sample = {.now_ms = *otlp->host->now_ms};
+    struct otlp_sample sample = {.host = otlp->host,
+                                 .gauges = &otlp->gauges,
+                                 .is_failing = otlp->failed_status >= 0,
+                                 .now_ms = *otlp->host->now_ms};
     struct pairs attributes;
 
     pairs_parse(&attributes, otlp->attributes);
@@ -174,6 +178,7 @@ static void fini(void *self)
 
     if (otlp->timer != 0) otlp->http.loop->cancel(otlp->host, otlp->timer);
     http_client_fini(&otlp->http);
+    gauges_free(&otlp->gauges, otlp->host);
     free_body(otlp);
 }
 

@@ -1,2 +1,3 @@
 loomcache_add_plugin(exporter_statsd
-    statsd.c lines.c ../common/series.c ../../common/resolver.c LIBS cares m)
+    statsd.c lines.c ../common/gauges.c ../common/series.c ../../common/resolver.c
+    LIBS cares m)

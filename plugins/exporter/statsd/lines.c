@@ -8,15 +8,18 @@
  * histogram is PART_BUCKETS + i. */
 enum { PART_VALUE = 0, PART_COUNT, PART_SUM, PART_BUCKETS };
 
+#define NODE_TAG                                                                                   \
+    "instance" /* This is the label in Prometheus. loomcache_info has a label "node". */
+
 struct text {
-    char at[LINE_MAX_BYTES];
+    char at[LINE_MAX_BYTES + 1]; /* The last byte stays NUL. */
     size_t n;
     bool cut;
 };
 
 static void put_bytes(struct text *text, const char *at, size_t bytes)
 {
-    if (text->cut || bytes > sizeof text->at - text->n) {
+    if (text->cut || bytes > LINE_MAX_BYTES - text->n) {
         text->cut = true;
         return;
     }
@@ -46,10 +49,8 @@ static const char *put_value(struct text *text, const char *at, bool dogstatsd)
 }
 
 /* put_labels() converts labels of the form key="value",key="value". */
-static void put_labels(struct text *text, const char *labels, bool dogstatsd)
+static void put_labels(struct text *text, const char *labels, const char *between, bool dogstatsd)
 {
-    const char *between = dogstatsd ? "|#" : ".";
-
     while (labels != NULL && *labels != '\0') {
         size_t key = strcspn(labels, "=");
         if (labels[key] == '\0' || labels[key + 1] != '"') return;
@@ -69,16 +70,26 @@ static void put_line(struct lines *lines, struct text *text, const struct loom_m
 {
     static const char ours[] = "loomcache_";
     bool strip = strncmp(m->name, ours, sizeof ours - 1) == 0;
+    bool has_node = lines->node[0] != '\0';
     char number[SERIES_NUMBER_MAX];
 
     put(text, lines->prefix);
+    if (has_node && !lines->dogstatsd) {
+        put_value(text, lines->node, false);
+        put(text, ".");
+    }
     put(text, strip ? m->name + sizeof ours - 1 : m->name);
-    if (!lines->dogstatsd) put_labels(text, m->labels, false);
+    if (!lines->dogstatsd) put_labels(text, m->labels, ".", false);
     put(text, suffix);
     put(text, ":");
     put(text, series_number(value, number));
     put(text, type);
-    if (lines->dogstatsd) put_labels(text, m->labels, true);
+    if (!lines->dogstatsd) return;
+    if (has_node) {
+        put(text, "|#" NODE_TAG ":");
+        put_value(text, lines->node, true);
+    }
+    put_labels(text, m->labels, has_node ? "," : "|#", true);
 }
 
 static void emit(struct lines *lines, struct text *text)
@@ -87,17 +98,26 @@ static void emit(struct lines *lines, struct text *text)
     else lines->emit(lines->arg, text->at, text->n);
 }
 
-static void write_one(struct lines *lines, const struct loom_metric *m, const char *suffix,
-                      double value, const char *type)
+static void write_counter(struct lines *lines, const struct loom_metric *m, const char *suffix,
+                          double value)
 {
-    struct text text = {.n = 0};
+    struct text text = {};
+
+    put_line(lines, &text, m, suffix, value, "|c");
+    emit(lines, &text);
+}
+
+static void write_gauge(struct lines *lines, const struct loom_metric *m, const char *suffix,
+                        double value)
+{
+    struct text text = {};
 
     if (!isfinite(value)) return;
-    if (value < 0 && !lines->dogstatsd) {
-        put_line(lines, &text, m, suffix, 0, type);
-        put(&text, "\n");
-    }
-    put_line(lines, &text, m, suffix, value, type);
+    put_line(lines, &text, m, suffix, 0, "|g");
+    if (!text.cut) gauges_note(&lines->gauges, lines->host, text.at, NULL);
+    if (value < 0 && !lines->dogstatsd) put(&text, "\n");
+    else text.n = 0;
+    put_line(lines, &text, m, suffix, value, "|g");
     emit(lines, &text);
 }
 
@@ -145,24 +165,24 @@ static void write_histogram(struct lines *lines, const struct loom_metric *m)
                 at[q] = between(m, i, quantiles[q].q * added, below, up_to);
     }
     if (added <= 0) return;
-    write_one(lines, m, ".count", added, "|c");
-    write_one(lines, m, ".sum", sum, "|c");
+    write_counter(lines, m, ".count", added);
+    write_counter(lines, m, ".sum", sum);
     /* A quantile above the last bound is reported as that bound. */
     for (size_t q = 0; q < QUANTILES && n > 0; q++)
-        write_one(lines, m, quantiles[q].suffix, isnan(at[q]) ? m->bounds[n - 1] : at[q], "|g");
+        write_gauge(lines, m, quantiles[q].suffix, isnan(at[q]) ? m->bounds[n - 1] : at[q]);
 }
 
 /* --- samples --------------------------------------------------------------------------------- */
 
-int lines_begin(struct lines *lines, const struct loom_host *host,
-                const struct loom_metric *const *all, size_t n)
+int lines_begin(struct lines *lines, const struct loom_metric *const *all, size_t n)
 {
     size_t parts = 0;
 
     for (size_t i = 0; i < n; i++)
         parts +=
             all[i]->kind == LOOM_METRIC_HISTOGRAM ? PART_BUCKETS + series_n_buckets(all[i]) : 1;
-    return series_reset(&lines->now, host, parts);
+    series_node(lines->host, all, n, lines->node);
+    return series_reset(&lines->now, lines->host, parts);
 }
 
 void lines_write(struct lines *lines, const struct loom_metric *m)
@@ -172,9 +192,9 @@ void lines_write(struct lines *lines, const struct loom_metric *m)
     switch (m->kind) {
     case LOOM_METRIC_COUNTER:
         added = delta(lines, m, PART_VALUE, m->value);
-        if (added > 0) write_one(lines, m, "", added, "|c");
+        if (added > 0) write_counter(lines, m, "", added);
         break;
-    case LOOM_METRIC_GAUGE: write_one(lines, m, "", m->value, "|g"); break;
+    case LOOM_METRIC_GAUGE: write_gauge(lines, m, "", m->value); break;
     case LOOM_METRIC_HISTOGRAM: write_histogram(lines, m); break;
     default: /* Ignore kinds that a newer host may add. */ break;
     }
@@ -188,8 +208,21 @@ void lines_end(struct lines *lines)
     lines->now = older;
 }
 
-void lines_free(struct lines *lines, const struct loom_host *host)
+static void emit_zero(void *arg, const char *line, const char *)
 {
-    series_free(&lines->last, host);
-    series_free(&lines->now, host);
+    struct lines *lines = arg;
+
+    lines->emit(lines->arg, line, strlen(line));
+}
+
+void lines_clear(struct lines *lines, bool is_failing)
+{
+    gauges_sweep(&lines->gauges, lines->host, is_failing, emit_zero, lines);
+}
+
+void lines_free(struct lines *lines)
+{
+    gauges_free(&lines->gauges, lines->host);
+    series_free(&lines->last, lines->host);
+    series_free(&lines->now, lines->host);
 }

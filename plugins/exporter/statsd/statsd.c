@@ -19,6 +19,8 @@
 #include "lines.h"
 
 #define ADDRESS_TTL_MS 60000
+#define FIRST_SAMPLE_MS 100 /* After a swap, the gauges are 0 until the first sample. */
+#define FINAL_REPEATS 3     /* No later sample makes up for a datagram that fini() loses. */
 #define LOOKUP_MS 2000
 #define LOOKUP_TRIES 2
 #define LOOKUP_INTERVAL_MIN_MS                                                                     \
@@ -200,13 +202,14 @@ static void tick(void *arg)
     resolve(statsd);
     if (statsd->address_bytes == 0) return;
     all = statsd->sample(statsd->from, &n);
-    if (all == NULL || lines_begin(&statsd->lines, statsd->host, all, n) != 0) {
+    if (all == NULL || lines_begin(&statsd->lines, all, n) != 0) {
         loom_counter_add(statsd->n_skipped, 1);
         return;
     }
     statsd->error = 0;
     statsd->lines.n_cut = 0;
     for (size_t i = 0; i < n; i++) lines_write(&statsd->lines, all[i]);
+    lines_clear(&statsd->lines, statsd->dropping);
     if (statsd->n != 0) send_datagram(statsd);
     lines_end(&statsd->lines);
     loom_counter_add(statsd->n_cut, statsd->lines.n_cut);
@@ -258,8 +261,13 @@ static void fini(void *self)
 
     if (statsd->timer != 0) statsd->loop->cancel(statsd->host, statsd->timer);
     resolver_fini(&statsd->resolver);
+    /* All gauges end with the exporter. */
+    for (int i = 0; i < FINAL_REPEATS; i++) {
+        lines_clear(&statsd->lines, false);
+        if (statsd->n != 0) send_datagram(statsd);
+    }
     if (statsd->fd >= 0) close(statsd->fd);
-    lines_free(&statsd->lines, statsd->host);
+    lines_free(&statsd->lines);
     if (statsd->datagram != NULL) statsd->host->free(statsd->host, statsd->datagram, statsd->mtu);
 }
 
@@ -270,7 +278,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
     struct statsd *statsd = self;
     int rc = 0;
 
-    statsd->host = host;
+    statsd->host = statsd->lines.host = host;
     statsd->loop = host->extension(host, LOOM_EXT_LOOP);
     statsd->sample = source->collect;
     statsd->from = source->ctx;
@@ -285,8 +293,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
     statsd->lines.emit = append;
     statsd->lines.arg = statsd;
     statsd->datagram = host->alloc(host, statsd->mtu);
-    statsd->timer =
-        statsd->loop->timer(host, statsd->interval_ms, statsd->interval_ms, tick, statsd);
+    statsd->timer = statsd->loop->timer(host, FIRST_SAMPLE_MS, statsd->interval_ms, tick, statsd);
     if (statsd->by_name) rc = resolver_init(&statsd->resolver, host, statsd->loop, &settings);
     if (rc != 0 || statsd->datagram == NULL || statsd->timer == 0) {
         fini(statsd);

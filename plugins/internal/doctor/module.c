@@ -138,8 +138,7 @@ static void doctor_tick(struct server *server, uint64_t every_ms)
 
 #define FINDINGS                                                                                   \
     GAUGE("loomcache_doctor_findings",                                                             \
-          "Findings that this node's health checks have now, as in loomctl doctor. A check "       \
-          "without a finding has no sample.")
+          "Findings that this node's health checks have now, as in loomctl doctor.")
 
 static void doctor_statistics(struct statistics_reader *f)
 {
@@ -147,7 +146,11 @@ static void doctor_statistics(struct statistics_reader *f)
     uint32_t n[FINDING_LEVELS] = {0};
     struct record r;
 
-    if (f->describing) STATISTIC(f, NULL, 0, FINDINGS, LABELS("check,level", "", ""));
+    /* The zeros clear the findings that a StatsD server has kept from before a crash. */
+    CHECKS_EACH (check)
+        for (int level = 0; f->metric != NULL && level < FINDING_LEVELS; level++)
+            STATISTIC(f, NULL, 0, FINDINGS,
+                      LABELS("check,level", check->name, finding_levels[level]));
     pthread_mutex_lock(&doctor->result_lock);
     for (int i = 0; i < 2; i++)
         for (struct loom_slice rest =

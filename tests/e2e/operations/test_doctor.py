@@ -58,7 +58,7 @@ def test_a_full_database_is_named_by_every_tool(scene):
         assert metric(node, "database_full", "bad") == 1
         wire.ask("FLUSHDB", "SYNC")
     healthy(node)
-    assert metric(node, "database_full", "bad") is None and node.metrics()["loomcache_doctor_problems"] == 0
+    assert metric(node, "database_full", "bad") == 0 and node.metrics()["loomcache_doctor_problems"] == 0
 
 
 @pytest.mark.slow

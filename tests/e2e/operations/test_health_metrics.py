@@ -1,6 +1,5 @@
-"""This suite tests the health endpoints, the Prometheus metrics page and the StatsD exporter."""
+"""This suite tests the health endpoints and the Prometheus metrics page."""
 import json
-import socket
 import subprocess
 
 import pytest
@@ -113,27 +112,3 @@ def test_compression_metric(scene):
         assert wire.ask("APPEND", "k", "e") == 20_001 and wire.ask("GETRANGE", "k", -2, -1) == b"de"
         noise = bytes((i * i * 7919 >> 5) % 256 for i in range(5000))
         assert wire.ask("SET", "n", noise) == "OK" and wire.ask("GET", "n") == noise
-
-
-def test_statsd(scene):
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as receiver:
-        receiver.bind(("127.0.0.1", 0))
-        receiver.settimeout(0.2)
-        node = scene.node(exporter__plugins="prometheus,statsd", exporter_DOT_statsd__interval="100ms",
-                          exporter_DOT_statsd__port=receiver.getsockname()[1])
-        with node.wire() as wire:
-            for _ in range(7):
-                wire.ask("GET", "absent")
-        missed = []
-
-        def received():
-            try:
-                lines = receiver.recv(65_536).decode().splitlines()
-            except TimeoutError:
-                return False
-            assert all(":" in line and "|" in line for line in lines), lines
-            missed.extend(float(line.split(":")[1].split("|")[0]) for line in lines
-                          if "cache_misses" in line)
-            return sum(missed) >= 7
-        until(received, "statsd to tell of seven misses")
-        assert sum(missed) == 7, missed

@@ -20,9 +20,9 @@ from kit.scene import free_port
 from kit.until import until
 
 
-def exporting_node(scene, endpoint, **options):
+def exporting_node(scene, endpoint, name="first", **options):
     own = {"endpoint": endpoint, "interval": "100ms", **options}
-    return scene.node(node__id="first", exporter__plugins="prometheus,otlp", env={"no_proxy": "*"},
+    return scene.node(node__id=name, exporter__plugins="prometheus,otlp", env={"no_proxy": "*"},
                       server__enable_protected_configs="local",
                       **{f"exporter_DOT_otlp__{key}": value for key, value in own.items()})
 
@@ -99,6 +99,34 @@ def test_requests_and_responses(scene):
                             ((200, b"x" * 100_000), "the response is too large")):
         node.wait_log(words)
     assert "a,b=" not in node.log() and counter(node, "series_omitted") == 0
+
+
+def test_a_gauge_that_ends_is_marked(scene):
+    certificate = Authority(scene).issue("receiver")
+    url, requests = recorder(scene, certificate, [200, b"{}"])
+    node = exporting_node(scene, url, ca_file=certificate.ca)
+
+    def flags():
+        metrics = requests.get(timeout=30)[1]["resourceMetrics"][0]["scopeMetrics"][0]["metrics"]
+        info, = (metric for metric in metrics if metric["name"] == "loomcache_info")
+        return {attributes(point)["policy"]: point.get("flags", 0) for point in info["gauge"]["dataPoints"]}
+    policy, = flags()
+    with node.wire() as wire:
+        assert wire.ask("CONFIG", "SET", "eviction.policy", "fifo") == "OK"
+    for _ in range(2):  # The mark is repeated, in case that an export fails.
+        until(lambda: flags() == {policy: 1, "fifo": 0}, "the flag NO_RECORDED_VALUE")
+    until(lambda: flags() == {"fifo": 0}, "the ended series to be forgotten")
+
+
+def test_unnamed_nodes_of_one_machine_are_different_instances(scene):
+    certificate = Authority(scene).issue("receiver")
+    url, requests = recorder(scene, certificate, [200, b"{}"])
+    nodes, seen = [exporting_node(scene, url, name=None, ca_file=certificate.ca) for _ in range(2)], set()
+
+    def has_both():
+        seen.add(attributes(requests.get(timeout=30)[1]["resourceMetrics"][0]["resource"])["service.instance.id"])
+        return seen == {f"{socket.gethostname()}:{node.port}" for node in nodes}
+    until(has_both, lambda: f"two instances in {seen}")
 
 
 def inheritable_sockets(pid):

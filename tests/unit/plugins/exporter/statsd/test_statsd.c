@@ -77,6 +77,9 @@ static int start(const char *more)
 {
     char settings[1024];
 
+    /* Discard the zeros that the previous instance has sent at its end. */
+    while (recv(v4, settings, sizeof settings, MSG_DONTWAIT) >= 0) continue;
+    while (recv(v6, settings, sizeof settings, MSG_DONTWAIT) >= 0) continue;
     snprintf(settings, sizeof settings, "port = %u\n%s", port, more);
     return node_exporter_start(&h, "exporter_statsd", settings);
 }
@@ -132,6 +135,50 @@ Test(exporter_statsd, counters_are_what_was_added_and_gauges_what_stands)
     cr_assert_str_eq(after_interval(1), "loomcache.memory_bytes:0|g\n");
     cr_assert_eq(node_counter(&h, "datagrams_sent"), 5);
     cr_assert_eq(node_counter(&h, "datagrams_dropped"), 0);
+}
+
+Test(exporter_statsd, a_gauge_that_ends_is_set_to_zero_repeatedly)
+{
+    add(LOOM_METRIC_GAUGE, "stays", "", 1);
+    add(LOOM_METRIC_GAUGE, "ends", "peer=\"a\"", 7);
+    cr_assert_eq(start("prefix = "), 0);
+    for (int n_repeats = 20; n_repeats <= 30; n_repeats += 10) { /* The series returns after the first 20. */
+        h.n_metrics = 2;
+        cr_assert_str_eq(after_interval(1), "stays:1|g\nends.a:7|g\n");
+        h.n_metrics = 1;
+        for (int i = 0; i < n_repeats; i++) cr_assert_str_eq(after_interval(1), "stays:1|g\nends.a:0|g\n");
+    }
+    cr_assert_str_eq(after_interval(1), "stays:1|g\n");
+}
+
+Test(exporter_statsd, an_end_is_remembered_while_the_server_is_down)
+{
+    struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK), .sin_port = htons(port)};
+
+    add(LOOM_METRIC_GAUGE, "ends", "", 7);
+    cr_assert_eq(start("prefix = "), 0);
+    after_interval(1);
+    for (size_t i = 0; i < NODE_WATCHES_MAX; i++)
+        if (h.watches[i].fd == v4) h.watches[i].id = 0;
+    close(v4);
+    h.n_metrics = 0;
+    for (int i = 0; i < 100; i++) after_interval(0);
+    v4 = bound(AF_INET, &at, sizeof at);
+    cr_assert_geq(v4, 0);
+    node_host_watch(&h, v4, arrived, NULL);
+    cr_assert_str_eq(after_interval(1), "ends:0|g\n");
+}
+
+Test(exporter_statsd, every_line_names_the_node)
+{
+    add(LOOM_METRIC_GAUGE, "loomcache_info", "version=\"1\",node=\"a.b\"", 1);
+    add(LOOM_METRIC_COUNTER, "n_total", "", 2);
+    cr_assert_eq(start(""), 0);
+    cr_assert_str_eq(after_interval(1), "loomcache.a_b.info.1.a_b:1|g\nloomcache.a_b.n_total:2|c\n");
+    node_host_stop(&h);
+    cr_assert_eq(start("tags = dogstatsd"), 0);
+    cr_assert_str_eq(after_interval(1),
+                     "loomcache.info:1|g|#instance:a.b,version:1,node:a.b\nloomcache.n_total:2|c|#instance:a.b\n");
 }
 
 Test(exporter_statsd, a_gauge_below_zero_is_set_and_not_subtracted)
@@ -220,7 +267,8 @@ Test(exporter_statsd, histograms_are_count_sum_and_quantiles_of_the_interval)
     cr_assert_str_eq(after_interval(1), "loomcache.wait_seconds.get.count:4|c\nloomcache.wait_seconds.get.sum:24|c\n"
                                         "loomcache.wait_seconds.get.p50:6|g\nloomcache.wait_seconds.get.p99:7.96|g\n");
     add(LOOM_METRIC_GAUGE, "g", "", 1);
-    cr_assert_str_eq(after_interval(1), "loomcache.g:1|g\n", "no observation, no line");
+    cr_assert_str_eq(after_interval(1), "loomcache.g:1|g\nloomcache.wait_seconds.get.p99:0|g\n"
+                                        "loomcache.wait_seconds.get.p50:0|g\n");
     m->count = 50; /* beyond the last bound */
     m->value = 1000;
     cr_assert_str_eq(after_interval(1), "loomcache.wait_seconds.get.count:6|c\n"

@@ -152,9 +152,8 @@ Test(metrics, every_name_is_documented_and_every_def_is_sampled)
         bool of_cluster = fnmatch("loomcache_@(cluster|check|circuit|peer|forwards|uncertain|replies)_*", defs[i].name,
                                   FNM_EXTMATCH) == 0;
         bool of_option = fnmatch("loomcache_@(tls|source)_*", defs[i].name, FNM_EXTMATCH) == 0;
-        /* The end-to-end suites advisor and doctor cause the traffic and the faults that these metrics need. */
-        bool needs_traffic =
-            fnmatch("loomcache_@(advisor_miss_ratio|doctor_findings)", defs[i].name, FNM_EXTMATCH) == 0;
+        /* The end-to-end suite advisor causes the traffic that this metric needs. */
+        bool needs_traffic = strcmp(defs[i].name, "loomcache_advisor_miss_ratio") == 0;
 
         of_disk |=
             fnmatch("loomcache_@(storage_!(failing)|rolled_back_*|reads_waited_*)", defs[i].name, FNM_EXTMATCH) == 0;
