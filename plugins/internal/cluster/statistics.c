@@ -69,6 +69,8 @@ static void view_statistics(struct statistics_reader *f)
     STATISTIC(f, "loom_cluster_groups", v.n_groups);
     STATISTIC(f, "loom_cluster_elections", v.elections,
               COUNTER("loomcache_raft_elections_total", "Raft elections started by this node."));
+    STATISTIC(f, NULL, v.commits, .no_sample = v.is_cache,
+              COUNTER("loomcache_raft_commits_total", "Log entries committed as a leader."));
     STATISTIC(f, "loom_cluster_forwards", v.forwards);
     STATISTIC(f, "loom_cluster_snapshot_transfers", v.transfers,
               COUNTER("loomcache_snapshot_transfers_total",
@@ -108,6 +110,16 @@ static void cross_slot_statistics(struct statistics_reader *f)
     statistics_line(f, "loom_cluster_cross_slot_last_command:%s", all.last_command);
 }
 
+static uint64_t count_group_items(const struct store *store, const struct cluster_group *group)
+{
+    uint32_t slots_each = HASH_SLOTS / store_n_partitions(store);
+    uint64_t n = 0;
+
+    for (uint32_t i = group->slot_first / slots_each; i <= group->slot_last / slots_each; i++)
+        n += LOAD_RELAXED(store_partition(store, i)->stats.n_items);
+    return n;
+}
+
 static void peer_statistics(struct statistics_reader *f)
 {
     if (f->metric == NULL) return;
@@ -120,10 +132,15 @@ static void peer_statistics(struct statistics_reader *f)
     STATISTIC(f, NULL, t->n_nodes, .no_sample = own == NULL,
               GAUGE("loomcache_cluster_nodes", "Number of cluster nodes known to this node."));
     STATISTICS_EACH (f, i, t->n_groups) {
-        snprintf(number, sizeof number, "%u", t->groups[i].group);
-        STATISTIC(f, NULL, t->groups[i].leads, LABELS("group", number),
+        const struct cluster_group *group = &t->groups[i];
+
+        snprintf(number, sizeof number, "%u", group->group);
+        STATISTIC(f, NULL, group->leads, LABELS("group", number),
                   GAUGE("loomcache_raft_leader",
                         "1 if this node is the leader of the Raft group, otherwise 0."));
+        STATISTIC(f, NULL, group->member ? count_group_items(f->server->store, group) : 0,
+                  .no_sample = !group->member, LABELS("group", number),
+                  GAUGE("loomcache_cluster_group_items", "Keys in this node's copy of a group."));
     }
     STATISTICS_EACH (f, i, t->n_nodes) {
         const struct cluster_node *node = &t->nodes[i];

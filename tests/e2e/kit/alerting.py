@@ -1,6 +1,7 @@
 """This module runs Prometheus with the alert rules in deploy/."""
 import json
 import subprocess
+import time
 import urllib.parse
 import urllib.request
 
@@ -15,13 +16,15 @@ RULES = DEPLOY / "prometheus" / "rules.yml"
 
 
 class Prometheus:
-    def __init__(self, scene, *targets, **job):
-        self.port = free_port()
+    def __init__(self, scene, *targets, jobs=None, port=None, **job):
+        """Scrapes the targets as the job "loomcache", or else the `jobs`, which are {name: targets}."""
+        self.port = port or free_port()
         self.errors = scene.directory / "prometheus.log"
         config = {"global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
                   "rule_files": [str(RULES)],
-                  "scrape_configs": [{"job_name": "loomcache", **job,
-                                      "static_configs": [{"targets": list(targets)}]}]}
+                  "scrape_configs": [{"job_name": name, **job, "static_configs": [{"targets": list(some)}]}
+                                     for name, some in (jobs or {"loomcache": targets}).items()]}
+        self.n_targets = sum(len(job["static_configs"][0]["targets"]) for job in config["scrape_configs"])
         scene.file("prometheus.yml", yaml.safe_dump(config))
         with open(self.errors, "wb") as log:
             self.process = subprocess.Popen(
@@ -51,8 +54,24 @@ class Prometheus:
         assert said["status"] == "success", (words, said.get("error"))
         return said["data"]
 
-    def query(self, query):
-        return self.ask("query", query=query)["result"]
+    def query(self, query, **words):
+        return self.ask("query", query=query, **words)["result"]
+
+    def scraped(self, n_down=0):
+        """Returns a time at which the latest scrape of every target had begun after this call, and n_down had failed.
+        """
+        def count(query, **words):
+            return sum(int(one["value"][1]) for one in self.query(f"count({query})", **words))
+
+        def all_scraped_after(moment):
+            until(lambda: count(f"timestamp(up) > {moment}") == self.n_targets, "a scrape of every target", 60)
+
+        def attempt():
+            all_scraped_after(time.time())
+            moment = round(time.time(), 3)
+            all_scraped_after(moment)  # A scrape in progress would still add samples before that moment.
+            return count("up == 0", time=moment) == n_down and moment
+        return until(attempt, f"scrapes of which {n_down} fail", 60)
 
 
 def at(node):

@@ -2,6 +2,9 @@
 from kit.cluster import as_map
 from kit.until import until
 
+# These checks measure time, so a busy test machine makes them true.
+SLOW_MACHINE = "slow_replies", "disk_slow", "node_suspected", "node_silent"
+
 
 def findings(node, *words):
     """Returns a dict with the level, check, node and text of each finding."""

@@ -61,7 +61,7 @@ struct group_layer {
     /* Until this time, a command of this node counts as stuck (forwarding/slow_command.h). Only the
      * cluster thread uses it. */
     uint64_t stuck_until_ms;
-    uint64_t n_elections, n_reads_index; /* Statistics counters (atomic). */
+    uint64_t n_elections, n_commits, n_reads_index; /* Statistics counters (atomic). */
 };
 
 /* cluster_may_join_group() returns false while this node must stay out of a Raft group. */

@@ -195,7 +195,12 @@ void member_handle_ready(struct group *group, const struct raft_update *update)
             update->entries[i].type == RAFT_CONFIG || update->entries[i].index <= group->last_index;
     if (update->meta) member_write_meta(group, update->term, update->vote);
     if (update->n_entries > 0) take_entries(group, update);
-    if (update->commit > group->commit) STORE_RELEASE(group->commit, update->commit);
+    if (update->commit > group->commit) {
+        if (member_leads(group))
+            __atomic_fetch_add(&cluster_of(group)->groups->n_commits,
+                               update->commit - group->commit, __ATOMIC_RELAXED);
+        STORE_RELEASE(group->commit, update->commit);
+    }
     count_election(group, update);
     /* The term is published before anything is sent. After a peer has received our vote, a
      * ReadIndex round must not confirm the previous term. */

@@ -110,6 +110,7 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
         ret->groups_wished = wal_node_n_groups(c->wal_node);
     ret->n_nodes = 1 + cluster_n_peers(c);
     ret->elections = LOAD_RELAXED(c->groups->n_elections);
+    ret->commits = LOAD_RELAXED(c->groups->n_commits);
     ret->forwards = LOAD_RELAXED(c->forwarding->n_forwards);
     ret->transfers = LOAD_RELAXED(c->snapshots->n_transfers);
     ret->reads_index = LOAD_RELAXED(c->groups->n_reads_index);

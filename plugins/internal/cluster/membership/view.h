@@ -63,6 +63,7 @@ struct cluster_view {
     uint32_t membership_id;     /* The id of the membership group. */
     /* Numbers of elections, forwarded commands and snapshot transfers. */
     uint64_t elections, forwards, transfers;
+    uint64_t commits; /* Number of entries that this node has committed as a leader. */
     uint64_t reads_index, reads_lease, uncertain, replies_repeated;
 };
 void cluster_view(struct cluster *cluster, struct cluster_view *ret);
