@@ -38,53 +38,32 @@ tests:
           - {labels: '{alertname="LoomcacheProblem", check="disk_full", severity="critical"}', value: 1}
           - {labels: '{alertname="LoomcacheWarning", check="slow_replies", severity="warning"}', value: 1}
 
-  - name: memory
+  - name: connections
     interval: 1m
     input_series:
-      - {series: 'loomcache_max_bytes{job="loomcache", instance="none"}', values: '100x30'}
-      - {series: 'loomcache_max_bytes{job="loomcache", instance="lru"}', values: '100x30'}
-      - {series: 'loomcache_rss_bytes{job="loomcache", instance="none"}', values: '1000x30'}
-      - {series: 'loomcache_rss_bytes{job="loomcache", instance="big"}', values: '4e9x30'}
-      - {series: 'loomcache_max_bytes{job="loomcache", instance="big"}', values: '2e9x30'}
-      - {series: 'loomcache_rss_bytes{job="loomcache", instance="free"}', values: '4e9x30'}
-      - {series: 'loomcache_max_bytes{job="loomcache", instance="free"}', values: '0x30'}
-    promql_expr_test:
-      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
-        eval_time: 20m
-        exp_samples:
-          - {labels: '{alertname="LoomcacheResidentMemoryHigh", instance="big"}', value: 1}
-
-  - name: a high eviction rate
-    interval: 1m
-    input_series:
-      - {series: 'loomcache_evictions_total{job="loomcache", instance="storm", policy="lru"}', values: '0+200x30'}
-      - {series: 'loomcache_items{job="loomcache", instance="storm"}', values: '1000x30'}
-      - {series: 'loomcache_evictions_total{job="loomcache", instance="calm", policy="lru"}', values: '0+50x30'}
-      - {series: 'loomcache_items{job="loomcache", instance="calm"}', values: '1000x30'}
-      - {series: 'loomcache_connections{job="loomcache", instance="storm"}', values: '95x30'}
+      - {series: 'loomcache_connections{job="loomcache", instance="busy"}', values: '95x30'}
       - {series: 'loomcache_connections{job="loomcache", instance="calm"}', values: '50x30'}
-      - {series: 'loomcache_max_connections{job="loomcache", instance="storm"}', values: '100x30'}
+      - {series: 'loomcache_max_connections{job="loomcache", instance="busy"}', values: '100x30'}
       - {series: 'loomcache_max_connections{job="loomcache", instance="calm"}', values: '100x30'}
     promql_expr_test:
       - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 25m
-        exp_samples:
-          - {labels: '{alertname="LoomcacheEvictionStorm", instance="storm"}', value: 1}
-          - {labels: '{alertname="LoomcacheConnectionsNearLimit", instance="storm"}', value: 1}
+        exp_samples: [{labels: '{alertname="LoomcacheConnectionsNearLimit", instance="busy"}', value: 1}]
 
-  - name: snapshots
+  # The node evicts, has buffers within its process limit, and writes too little for a daily snapshot.
+  - name: a healthy cache
     interval: 1m
     input_series:
-      - {series: 'loomcache_snapshot_age_seconds{job="loomcache", instance="old"}', values: '86000+60x60'}
-      - {series: 'loomcache_wal_bytes_total{job="loomcache", instance="old"}', values: '0+2x60'}
-      - {series: 'loomcache_snapshot_age_seconds{job="loomcache", instance="idle"}', values: '86000+60x60'}
-      - {series: 'loomcache_wal_bytes_total{job="loomcache", instance="idle"}', values: '100x60'}
-      - {series: 'loomcache_snapshot_age_seconds{job="loomcache", instance="new"}', values: '60x60'}
-      - {series: 'loomcache_wal_bytes_total{job="loomcache", instance="new"}', values: '0+2x60'}
+      - {series: 'loomcache_evictions_total{job="loomcache", instance="a", policy="lru"}', values: '0+200x60'}
+      - {series: 'loomcache_items{job="loomcache", instance="a"}', values: '1000x60'}
+      - {series: 'loomcache_max_bytes{job="loomcache", instance="a"}', values: '1e9x60'}
+      - {series: 'loomcache_rss_bytes{job="loomcache", instance="a"}', values: '1.6e9x60'}
+      - {series: 'loomcache_process_memory_max_bytes{job="loomcache", instance="a"}', values: '2.9e9x60'}
+      - {series: 'loomcache_snapshot_age_seconds{job="loomcache", instance="a"}', values: '86000+60x60'}
+      - {series: 'loomcache_wal_bytes_total{job="loomcache", instance="a"}', values: '0+2x60'}
+      - {series: 'loomcache_doctor_findings{instance="a", check="disk_full", level="bad"}', values: '0x60'}
     promql_expr_test:
-      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
-        eval_time: 40m
-        exp_samples: [{labels: '{alertname="LoomcacheSnapshotOld", instance="old"}', value: 1}]
+      - {expr: ALERTS, eval_time: 40m}
 
   - name: leaders
     interval: 15s

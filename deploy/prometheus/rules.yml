@@ -36,29 +36,6 @@ groups:
             Prometheus cannot scrape the metrics port. The node has exited or the network has failed. Check
             the node's log and exit code. Exit code 3 usually means a failed disk write.
 
-      - alert: LoomcacheResidentMemoryHigh
-        expr: >-
-          (loomcache_rss_bytes > 1.5 * (loomcache_max_bytes > 0)) and (loomcache_rss_bytes > 1e9)
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanize1024 }}B of memory, over 1.5 times storage.max_memory"
-          description: >-
-            Connections, buffers or a snapshot use the extra memory. Check loomcache_memory_account_bytes.
-            At server.process_memory_max, the node refuses commands.
-
-      - alert: LoomcacheEvictionStorm
-        expr: >-
-          sum by (job, instance) (rate(loomcache_evictions_total[5m])) * 60
-          > 0.1 * sum by (job, instance) (loomcache_items)
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} is evicting more than 10% of its keys per minute"
-          description: >-
-            Keys may be evicted before they are read. Check the hit ratio. Add memory, shorten the expiry
-            times, or reduce the write rate.
-
       - alert: LoomcacheConnectionsNearLimit
         expr: loomcache_connections / loomcache_max_connections > 0.9
         for: 5m
@@ -70,17 +47,6 @@ groups:
 
   - name: loomcache-disk
     rules:
-      - alert: LoomcacheSnapshotOld
-        expr: >-
-          (loomcache_snapshot_age_seconds > 86400) and (increase(loomcache_wal_bytes_total[1d]) > 0)
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "The last snapshot of {{ $labels.instance }} is {{ $value | humanizeDuration }} old"
-          description: >-
-            Recovery must replay all writes since that snapshot. Run BGREWRITEAOF to take a snapshot, and check
-            snapshot.entries.
-
       # A node forgets the time at a restart, so the rule looks back. It is silent if no backup was ever made.
       - alert: LoomcacheBackupOld
         expr: >-

@@ -1,8 +1,9 @@
-"""This suite tests the Prometheus alerts and Grafana dashboards in deploy/.
+"""This suite tests the Prometheus alerts in deploy/, and the layout of the Grafana dashboard.
 
-The alerts must pass their tests, and every query must use metrics that a node exports. A real Prometheus scrapes a real
-node on the loopback interface.
+The alerts must pass their tests, use metrics that a node exports, and be silent while the nodes are healthy. A real
+Prometheus scrapes real nodes on the loopback interface. The suite `dashboard` tests the figures of the panels.
 """
+import itertools
 import json
 import re
 import subprocess
@@ -10,31 +11,15 @@ import subprocess
 import pytest
 import yaml
 
-from kit import programs
+from kit import modes, programs
 from kit.alerting import DEPLOY, RULES, Prometheus, at
 from kit.cluster import Cluster
-from kit.durable import Durable, ask_all
+from kit.doctor import SLOW_MACHINE, findings, healthy
+from kit.pressure import MIB, fill
 from kit.until import until
 
 RULES_TEST = DEPLOY / "prometheus" / "rules.test.yml"
 DASHBOARD = DEPLOY / "grafana" / "loomcache.json"
-
-# Only a cluster exports these metrics. Remove an entry if a single node exports it too, or if no query uses it any
-# more. The test below checks both.
-NEEDS_A_CLUSTER = {
-    "loomcache_check_divergences_total",
-    "loomcache_circuit_breaker_state",
-    "loomcache_cluster_nodes",
-    "loomcache_cluster_quorum",
-    "loomcache_forwards_total",
-    "loomcache_peer_phi",
-    "loomcache_raft_elections_total",
-    "loomcache_raft_leader",
-    "loomcache_raft_reads_total",
-    "loomcache_raft_replication_lag",
-    "loomcache_snapshot_transfers_total",
-    "loomcache_uncertain_total",
-}
 
 
 def promtool(*words):
@@ -46,19 +31,6 @@ def promtool(*words):
 def alerts():
     groups = yaml.safe_load(RULES.read_text())["groups"]
     return {rule["alert"]: rule["expr"] for group in groups for rule in group["rules"]}
-
-
-def panels():
-    """Returns {panel title: [query]} for the dashboard, with values substituted for its variables."""
-    found = {}
-    for panel in json.loads(DASHBOARD.read_text())["panels"]:
-        for target in panel.get("targets", []):
-            query = target["expr"].replace("$__rate_interval", "10s")
-            for name in ("job", "instance"):
-                query = query.replace(f"${name}", ".*")
-            assert "$" not in query, query
-            found.setdefault(panel["title"], []).append(query)
-    return found
 
 
 def names(query):
@@ -94,79 +66,52 @@ def test_dashboard_is_whole():
         assert panel["type"] == "row" or panel["targets"], panel["title"]
 
 
-def work(node):
-    """Generates some activity for every panel of the dashboard."""
-    with node.wire() as wire:
-        ask_all(wire, [("SET", f"k{i}", "v" * 100, "EX", 1000) for i in range(300)])
-        ask_all(wire, [("GET", f"k{i}") for i in range(400)])
-        ask_all(wire, [("INCR", "k1"), ("NOSUCH",), ("GET",)])
-
-
 @pytest.mark.slow
-@pytest.mark.timeout(120)
-def test_every_question_has_an_answer(scene):
-    durable = Durable(scene, storage__max_items=200, storage__partitions=4, source_DOT_s__plugin="http",
-                      source_DOT_s__prefix="s:", source_DOT_s__url="http://127.0.0.1:1/{id}")
-    node = durable.start()
-    prometheus = Prometheus(scene, at(node))
-    with node.wire() as wire:
-        wire.ask("SAVE")
-    questions = panels()
-    questions["alerts"] = list(alerts().values())
+@pytest.mark.defaults("snapshot.entries")
+@pytest.mark.timeout(240)
+@modes.on(modes.in_memory, modes.replicated, modes.sharded, modes.cache_mode, storage__max_memory="16MiB")
+def test_a_healthy_cache_raises_no_alarm(scene, start_all):
+    """The nodes are idle at first, and then evict for longer than the doctor's trends of 10 seconds."""
+    nodes, rounds = start_all(), itertools.count()
+    for node in nodes:
+        until(lambda node=node: node.metrics()["loomcache_doctor_problems"] == 0, "the findings of the start to end")
+        healthy(node)
+    prometheus = Prometheus(scene, *map(at, nodes))
 
-    def answered():
-        work(node)
-        return prometheus.query("count_over_time(loomcache_uptime_seconds[10s]) > 3 and "
-                                "loomcache_snapshot_age_seconds")
+    def is_silent():
+        assert not [one for one in findings(nodes[0]) if one["check"] not in SLOW_MACHINE]
+        return True
 
-    until(answered, "Prometheus to have scraped the node a few times", 40)
-    known = set(prometheus.ask("label/__name__/values"))
-    asked = {name for queries in questions.values() for query in queries for name in names(query)}
+    def has_evicted():
+        with nodes[0].wire() as wire:
+            fill(wire, f"{next(rounds)}:", 4000, 2 * MIB)
+        evictions = "sum by (job, instance) (loomcache_evictions_total)"
+        return is_silent() and len(nodes) == len(prometheus.query(
+            f"{evictions} > on (job, instance) loomcache_items and count_over_time(({evictions} > 0)[1h:1s]) > 12"))
 
-    there = NEEDS_A_CLUSTER & known
-    assert not there, f"a single node shows these too, take them out of the list: {sorted(there)}"
-    stale = NEEDS_A_CLUSTER - asked
-    assert not stale, f"nobody asks for these, take them out of the list: {sorted(stale)}"
-    unknown = asked - known - NEEDS_A_CLUSTER - {"loomcache_doctor_findings"}  # A healthy node has no finding.
-    assert not unknown, f"no node shows {sorted(unknown)}"
-
-    for title, queries in questions.items():
-        for query in queries:
-            result = prometheus.query(query)
-            if title != "alerts" and not names(query) & NEEDS_A_CLUSTER and ">" not in query:
-                assert result, f"the panel '{title}' is empty: {query}"
+    prometheus.scraped()
+    assert is_silent()
+    until(has_evicted, "every node to have replaced all of its keys", 180)
+    moment = prometheus.scraped()
+    until(lambda: prometheus.query(f"timestamp(up) > {moment} + 2"), "the rules to have been evaluated again")
+    timed_out = 'max_over_time(ALERTS{alertname="LoomcacheNodeDown"}[1h]) and on (instance) ' \
+                'max_over_time(scrape_duration_seconds[1h]) > 0.9'
+    assert not prometheus.query(f'max_over_time(ALERTS{{check!~"{"|".join(SLOW_MACHINE)}"}}[1h]) unless ({timed_out})')
     rules = [rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"]]
-    assert len(rules) == len(alerts())
-    ill = [rule["name"] for rule in rules if rule["health"] != "ok"]
-    assert not ill, ill
+    assert {rule["name"]: rule["health"] for rule in rules} == dict.fromkeys(alerts(), "ok")
 
 
 @pytest.mark.slow
 @pytest.mark.elections("2s")
 @pytest.mark.timeout(180)
-def test_a_cluster_answers_the_rest(scene):
-    cluster = Cluster(scene, cluster__groups=16).start_all()
-    prometheus = Prometheus(scene, *map(at, cluster.nodes))
+def test_alerts_follow_the_failures_of_a_cluster(scene):
+    cluster = Cluster(scene, cluster__groups=16, source_DOT_s__plugin="http", source_DOT_s__prefix="s:",
+                      source_DOT_s__url="http://127.0.0.1:1/{id}").start_all()
+    prometheus, asked = Prometheus(scene, *map(at, cluster.nodes)), alerts()
     until(lambda: prometheus.query("count(loomcache_cluster_quorum == 1) == 3"),
           "three nodes to see every leader", 90)
-    for node in cluster.nodes:
-        work(node)
-    unknown = NEEDS_A_CLUSTER - set(prometheus.ask("label/__name__/values"))
-    assert not unknown, f"not even a cluster shows {sorted(unknown)}"
-    until(lambda: prometheus.query("count_over_time(loomcache_cluster_quorum[10s]) > 3"),
-          "Prometheus to have scraped the nodes a few times", 40)
-    for title, queries in panels().items():
-        for query in queries:
-            if names(query) & NEEDS_A_CLUSTER:
-                assert prometheus.query(query), f"the panel '{title}' is empty: {query}"
-    assert prometheus.query("sum(loomcache_raft_leader)")[0]["value"][1] == "16"
-    check_alerts(cluster, prometheus)
-
-
-def check_alerts(cluster, prometheus):
-    """Checks that no alert fires in a healthy cluster, and which alerts fire after losing a node and the majority."""
-    asked = {name: expr for name, expr in alerts().items()
-             if names(expr) & {*NEEDS_A_CLUSTER, "loomcache_doctor_findings"}}
+    unknown = set().union(*map(names, asked.values())) - set(prometheus.ask("label/__name__/values"))
+    assert not unknown, f"no node shows {sorted(unknown)}"
     until(lambda: not any(map(prometheus.query, asked.values())), "the alerts to be silent", 30)
 
     def raised(name, check=None):
@@ -174,6 +119,7 @@ def check_alerts(cluster, prometheus):
               f"{name}: {asked[name]} for {check}", 30)
 
     cluster.kill(2)
+    raised("LoomcacheNodeDown")
     raised("LoomcacheProblem", "node_unreachable")
     raised("LoomcacheWarning", "copies_missing")
     until(lambda: not prometheus.query(asked["LoomcacheQuorumLost"]), "two of three to be enough", 30)
