@@ -343,5 +343,10 @@ const struct doctor_check outcome_checks[] = {
     {"log_failing", .run = check_log_output, .is_probed = true},
     {"restore_stalled", .run = check_restore},
     {"plugin_failing", .run = check_plugins},
+    /* diagnosis.c reports these itself. The metric needs their names. */
+    {"disk_full", .run = NULL},
+    {"disk_stalled", .run = NULL},
+    {"not_serving", .run = NULL},
+    {"node_silent", .run = NULL},
     {0},
 };
