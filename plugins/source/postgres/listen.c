@@ -404,6 +404,19 @@ static bool run_heartbeat(struct pg_listener *listener)
     return false;
 }
 
+/* Until now, this node may have loaded rows by the former schema for the other nodes, which may
+ * have noticed the change earlier. So they must drop their rows again. */
+static bool notify_all_rows(struct pg_listener *listener)
+{
+    PGresult *result = pg_query(listener->connection, "notify", "SELECT pg_notify($1, '')",
+                                (const char *[]){listener->channel, NULL});
+
+    bool has_succeeded = result != NULL;
+
+    PQclear(result);
+    return has_succeeded;
+}
+
 void pg_listen(void *self, void *worker, struct loom_source_changes *changes)
 {
     struct pg_options *options = self;
@@ -429,7 +442,7 @@ void pg_listen(void *self, void *worker, struct loom_source_changes *changes)
     /* A migration is a failure only if a new session cannot verify its result. */
     if (listener.is_altered) {
         pg_disconnect(connection);
-        has_succeeded = run_heartbeat(&listener);
+        has_succeeded = run_heartbeat(&listener) && notify_all_rows(&listener);
     }
     if (!has_succeeded) {
         options->is_subscribed = false;
