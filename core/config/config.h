@@ -233,6 +233,9 @@ int config_check_plugin(const struct config *config, const struct plugin *plugin
 /* config_check_option() also runs the pre-flight check if the changed option restarts the plugin.
  * A rollback passes no error, and needs no such check. */
 int config_check_option(const struct config *, const struct config_key *, struct error *error);
+/* config_names_secret_file() returns true if key is the KEY_file of a secret option of the
+ * plugin. */
+bool config_names_secret_file(const struct plugin *plugin, const char *key);
 /* config_uses() returns true if the configuration currently selects this plugin. */
 bool config_uses(const struct config *config, const struct plugin *plugin);
 /* config_load_plugin() finds and loads a plugin with registry_find(), and creates configuration

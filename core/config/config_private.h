@@ -145,9 +145,6 @@ void config_derive(struct config *config);
 int config_read_secrets(const struct config *config, struct ini *sources, struct error *error);
 /* config_is_secret_file() returns true if the entry is the KEY_file of a secret setting. */
 bool config_is_secret_file(const struct config *config, const struct ini_entry *entry);
-/* config_names_secret_file() returns true if key is the KEY_file of one of the plugin's secret
- * options. */
-bool config_names_secret_file(const struct plugin *plugin, const char *key);
 
 /* --- config_sources.c ------------------------------------------------------------------------- */
 

@@ -28,7 +28,6 @@ static int reload_stage(struct reload *r, struct error *error)
     struct config_change live[CONFIG_DEFS_MAX];
     size_t n_live = 0;
     struct config_change own_limit = {0};
-
     const struct config_state *state = r->config->state;
 
     /* Start with the plugins' keys, so that a newly selected plugin starts with its new options. */

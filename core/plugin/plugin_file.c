@@ -216,7 +216,7 @@ static int find_build(const char *path, const struct loom_plugin *(**ret)(void),
                          "too many files were loaded: the limit is %zu. Restart the node",
                          n_images);
     image.is_own = is_new && is_own_file(path);
-    if (!image.is_own && SAFETY_CALL(check_file, path, image.content_hash, error) != 0)
+    if (SAFETY_CALL(check_file, path, image.is_own ? 0 : image.content_hash, error) != 0)
         return error->code;
     if (!is_new || (uses_copies && !image.is_own)) rc = load_copy(path, &image, error);
     /* A copy finds no library through $ORIGIN, and a security policy may forbid running it. */

@@ -12,7 +12,7 @@ struct config;
 struct config_key;
 
 extern struct safety_hooks {
-    /* check_file() may refuse a third-party file before any of its code runs. */
+    /* check_file() may refuse a file before any of its code runs. The hash is 0 for one of ours. */
     int (*check_file)(const char *path, uint64_t content_hash, struct error *error);
     /* finish_copy() receives the copy in memory of such a file. It returns true if it has replaced
      * name[], which has PATH_MAX bytes, with another file of that build. */

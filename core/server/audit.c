@@ -6,7 +6,7 @@
 
 #include "core/base/log.h"
 #include "core/server/login.h"
-#include "core/server/service.h"
+#include "core/server/module.h"
 
 const char *audit_kind_name(enum audit_kind kind)
 {
@@ -26,9 +26,7 @@ const char *audit_outcome_name(enum audit_outcome outcome)
 /* user_of() returns the name of the session's user, or "" if it is not authenticated. */
 static struct loom_slice user_of(struct session *session)
 {
-    const char *name = session->authenticated ? login_name(conn_of(session)) : "";
-
-    return slice_of_text(name);
+    return slice_of_text(session->authenticated ? login_name(conn_of(session)) : "");
 }
 
 static void log_event(const struct audit_event *event)
@@ -67,5 +65,6 @@ bool audit_report(struct server *server, const struct audit_event *event, const 
     if (completed.from == NULL) completed.from = peer;
     __atomic_fetch_add(&server->stats.audit_events, 1, __ATOMIC_RELAXED);
     log_event(&completed);
+    MODULES_NOTIFY(audited, server, &completed);
     return service == NULL || service->record(server, &completed);
 }

@@ -4,7 +4,7 @@
  *     audit_report(server, &(struct audit_event){AUDIT_LOGIN, AUDIT_DENIED, session, .user = name},
  *                  "wrong password");
  *
- * Each event is counted, written to the diagnostic log and passed to the audit service.
+ * Each event is counted, logged, and passed to the hook audited() and to the audit service.
  * plugins/internal/audit stores it in the audit log. That plugin reports administrative commands
  * before they run. A command's own function therefore reports only its result, and only if the
  * result adds information.

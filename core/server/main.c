@@ -93,7 +93,6 @@ static int run_node(const struct config_args *args)
     int code = 0;
 
     server.config = config;
-
     set_thread_stack_size();
     mem_saves_addresses = sizing_address_limit(config) < config->machine_bytes;
     enter_sandbox(config);

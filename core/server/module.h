@@ -81,6 +81,8 @@ struct module {
     /* surveyed() appends this node's answer to a question of survey_run() (survey.h). It can run
      * from the end of MODULE_LOAD until MODULE_HALT. */
     void (*surveyed)(struct server *server, struct loom_slice question, struct text *answer);
+    /* audited() receives each event of audit_report(), on any thread, and must not block. */
+    void (*audited)(struct server *server, const struct audit_event *event);
     /* reset_stats() runs for CONFIG RESETSTAT. own is the calling thread's loop. */
     int (*reset_stats)(struct server *server, struct loop *own);
 };

@@ -76,10 +76,11 @@ enum health_problem {
     /* The problem is listed, but the status is unchanged, because a restart would not help. */
     PROBLEM_WARNING,
     PROBLEM_WAITING, /* The node is healthy, but clients must not be sent to it. */
-    /* The disk of the data directory is full or stalled. Clients must not be sent to the node, but
-     * a restart would not help. */
+    /* The disk of the data directory is full or stalled, or the WAL is lost. Clients must not be
+     * sent to the node, but a restart would not help. */
     PROBLEM_DISK_FULL,
     PROBLEM_DISK_STALLED,
+    PROBLEM_WAL_LOST,
     PROBLEM_REMOVED /* The node will never serve again. */
 };
 

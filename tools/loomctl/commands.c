@@ -86,6 +86,11 @@ const struct ctl_command ctl_commands[] = {
      .details = "Each finding has the level note, warn or bad, and a remedy. The exit code is 1 if "
                 "a finding is bad.",
      .examples = {"loomctl doctor", "loomctl doctor -h cache-1:7654 --json"}},
+    {COMMAND("history", "", 0, 0, list_history, "show the recent events of all members"),
+     .details = "The events are starts, crashes, findings of the doctor, elections, swaps and "
+                "changes of settings. The newest is last.",
+     .options = {SHARED("--local"), OPTION("--limit", "show at most N events (default 50)")},
+     .examples = {"loomctl history", "loomctl history --local --limit 100 --json"}},
     {COMMAND("ping", "", 0, 0, run_simple, "check that the node responds"),
      SENDS("PING", NULL, "PONG"),
      .examples = {"loomctl ping -h cache-1:7654", "loomctl ping -h /run/loomcache/admin.sock"}},

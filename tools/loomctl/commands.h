@@ -62,6 +62,7 @@ const char *config_describe_change(struct link *link, const char *key);
 
 int list_plugins(struct link *link, const struct ctl_args *args, struct error *error);
 int list_config(struct link *link, const struct ctl_args *args, struct error *error);
+int list_history(struct link *link, const struct ctl_args *args, struct error *error);
 int list_slowlog(struct link *link, const struct ctl_args *args, struct error *error);
 int list_clients(struct link *link, const struct ctl_args *args, struct error *error);
 

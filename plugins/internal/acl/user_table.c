@@ -306,9 +306,13 @@ static int read_local_users(unsigned options, const struct ini *sources, struct 
 
 int user_table_check_config(const struct config *config, struct error *error)
 {
-    struct users local = {0};
+    struct users local = {0}, from_file = {0};
+    const struct users_file file = {config_find(config, "acl.file")->text,
+                                    .known = &(struct users){0}, .local = &local};
     int rc = read_local_users(0, config_sources(config), &local, error);
 
+    if (rc == 0 && *file.path != '\0') rc = users_load(&file, &from_file, error);
+    users_free(&from_file);
     if (*config->server.requirepass != '\0' && users_find(&local, USER_DEFAULT) != NULL)
         LOG_WARN("acl", "server.requirepass is ignored: the default user is defined in [users]. "
                         "Set the password there");

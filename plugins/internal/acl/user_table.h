@@ -124,7 +124,7 @@ int user_table_reload(struct user_table *table, const struct ini *sources, struc
 /* user_table_check_entry() validates one entry of [users]. It accepts unknown commands and
  * categories, because it runs before plugins have registered their commands. */
 int user_table_check_entry(const struct ini_entry *entry, struct error *error);
-/* user_table_check_config() validates [users] again once all commands are registered. */
+/* user_table_check_config() validates [users] and acl.file once all commands are registered. */
 int user_table_check_config(const struct config *config, struct error *error);
 
 #endif

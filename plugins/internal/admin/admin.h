@@ -35,6 +35,8 @@ struct admin {
     uv_signal_t hangup;            /* hangup.data points to the server while SIGHUP is handled. */
     struct control_job hangup_job; /* Its run() is NULL unless it is queued. */
     bool has_pid_file;
+    /* The first error of the last reload, or "". A lock in reload.c protects it. */
+    char reload_error[FINDING_TEXT_BYTES / 2];
 };
 
 static inline struct admin *admin_of(const struct server *server)

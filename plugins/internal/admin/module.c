@@ -49,6 +49,8 @@ static void admin_client_closed(struct server *server, uint64_t client_id)
     kill_wait_forget(client_id);
 }
 
+static const struct doctor_check admin_checks[] = {{"reload_failed", .run = reload_diagnose}, {0}};
+
 const struct module admin_module = {
     .name = "admin",
     .commands = (const struct command *const[]){connection_commands, server_commands,
@@ -72,7 +74,8 @@ const struct module admin_module = {
     .statistics =
         (const struct statistics_source[]){{STATISTICS_MODULES, .report = admin_report_modules},
                                            {0}},
-    .services =
-        (const struct service[]){
-            {SERVICE_COMMAND_LINE, &(const struct command_line_service){command_line_run}}, {0}},
+    .services = (const struct service[]){{SERVICE_COMMAND_LINE,
+                                          &(const struct command_line_service){command_line_run}},
+                                         {SERVICE_CHECKS, admin_checks},
+                                         {0}},
 };

@@ -5,6 +5,7 @@
 #define PLUGINS_INTERNAL_ADMIN_RELOAD_H
 
 #include "plugins/internal/admin/control.h"
+#include "plugins/internal/doctor/api.h"
 
 struct reload_listener {
     /* report() receives each message, which has also been logged. The level is LOOM_LOG_INFO unless
@@ -18,6 +19,9 @@ struct reload_listener {
 struct audit_event;
 void reload_run(struct server *server, const struct control_job *job, const char *cause,
                 const struct audit_event *client, struct reload_listener *listener);
+
+/* reload_diagnose() is the doctor's check of the last reload. [any-thread] */
+void reload_diagnose(struct diagnosis *d);
 
 /* These hooks of the module start and stop the handling of SIGHUP. */
 int reload_watch_signal(struct server *server, struct error *error);

@@ -65,6 +65,7 @@ static const struct audit_policy {
     {"loom.apply|limits", UNRECORDED, 0},
     {"loom.apply|result", UNRECORDED, 0},
     {"loom.apply|", AUDIT_CONFIG, 0},
+    {"loom.history", UNRECORDED, 0},
     {"loom.cluster|status", UNRECORDED, 0},
     {"loom.cluster|members", UNRECORDED, 0},
     {"loom.cluster|check", UNRECORDED, 0},

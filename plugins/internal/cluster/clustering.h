@@ -61,6 +61,16 @@ struct identity {
     bool is_announced; /* True once `host` can no longer change. */
 };
 
+#define RESTARTS_MAX 3
+
+struct observations { /* The state in which the checks find changes (history_checks.c). */
+    uint64_t led_terms[WAL_NODE_IDS_MAX]; /* The last term in which this node has led a group. */
+    struct observed_member {
+        uint64_t id, incarnation;
+        uint64_t restarts_ms[RESTARTS_MAX]; /* The newest is first. */
+    } members[CLUSTER_NODES_MAX];
+};
+
 struct clustering {           /* The state of the cluster module. */
     struct bus *bus;          /* The cluster bus, or NULL on a standalone node. */
     struct cache_mode *cache; /* NULL except in cache mode. */
@@ -76,6 +86,7 @@ struct clustering {           /* The state of the cluster module. */
     char discovery_failure[300]; /* The error of discovery since its last list, or "". */
     struct topology *diagnosed;  /* The topology that the checks of one run share, or NULL. */
     uint64_t diagnosed_run;
+    struct observations observations;
     uint64_t next_faults_ms; /* The next run of faults_tick(). */
     struct scaling scaling;
     struct copies copies;
@@ -193,6 +204,9 @@ void diagnose_transfers(struct diagnosis *d);
 void diagnose_moves(struct diagnosis *d);
 void diagnose_small_nodes(struct diagnosis *d);
 void diagnose_balance(struct diagnosis *d);
+void diagnose_trials(struct diagnosis *d);
+void diagnose_restarts(struct diagnosis *d);
+void record_elections(struct diagnosis *d);
 void discovery_diagnose(struct diagnosis *d);
 
 #endif

@@ -92,6 +92,16 @@ static int64_t real_size(struct disk *disk, int fd)
     return fstat(fd, &st) != 0 ? -errno : (int64_t)st.st_size;
 }
 
+static int64_t real_size_at(struct disk *disk, const char *path, int fd)
+{
+    struct stat named, opened;
+
+    (void)disk;
+    if (stat(path, &named) != 0 || (fd >= 0 && fstat(fd, &opened) != 0)) return -errno;
+    if (fd >= 0 && (named.st_ino != opened.st_ino || named.st_dev != opened.st_dev)) return -ESTALE;
+    return (int64_t)named.st_size;
+}
+
 static int real_resize(struct disk *disk, int fd, uint64_t bytes)
 {
     int rc;
@@ -180,6 +190,7 @@ static const struct disk_ops real_ops = {
     .list = real_list,
     .free_bytes = real_free_bytes,
     .identity = real_identity,
+    .size_at = real_size_at,
 };
 
 struct disk *disk_real(void)

@@ -54,6 +54,10 @@ struct disk_ops {
      * inode and creation time. The result is 0 if unknown. The member may be NULL, which is the
      * same as always returning 0. */
     uint64_t (*identity)(struct disk *disk, int fd);
+    /* size_at() returns the size of the file at `path`, without opening it. Unless fd is negative,
+     * it returns -ESTALE if the path does not name that open file. The member may be NULL, and then
+     * no loss of a file is noticed. */
+    int64_t (*size_at)(struct disk *disk, const char *path, int fd);
 };
 struct disk {
     const struct disk_ops *ops;

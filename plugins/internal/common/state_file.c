@@ -51,6 +51,8 @@ static const struct state_file_def state_file_defs[STATE_FILE_COUNT] = {
         "If the node was rejoining its cluster, empty the directory. Otherwise delete the file"},
     [STATE_FILE_REDIS_FILES] = {"redis-files", 1, .remedy =
         "To keep the present data, move this file and any files of Redis elsewhere"},
+    [STATE_FILE_HISTORY] = {"history", 1, .remedy =
+        "No action is needed: the node begins a new history"},
 };
 /* clang-format on */
 
@@ -135,16 +137,33 @@ int state_file_read(struct disk *disk, const char *dir, enum state_file file, st
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
+static struct text state_file_encode(enum state_file file, struct loom_slice body)
+{
+    struct text text = {0};
+
+    text_add(&text, "loomcache %s %u\n", state_file_name(file), state_file_defs[file].version);
+    text_add_bytes(&text, body.data, body.len);
+    if (!text.failed) text_add(&text, CRC_LINE, crc32c(0, text.at, text.used));
+    return text;
+}
+
+int state_file_overwrite(struct disk *disk, int fd, enum state_file file, struct loom_slice body)
+{
+    struct text text = state_file_encode(file, body);
+    int rc = text.failed ? -ENOMEM : disk_write_all(disk, fd, 0, text.at, text.used);
+
+    if (rc == 0) rc = disk->ops->resize(disk, fd, text.used);
+    text_free(&text);
+    return rc;
+}
+
 int state_file_write(struct disk *disk, const char *dir, enum state_file file,
                      struct loom_slice body, bool *ret_either)
 {
     const struct state_file_def *def = &state_file_defs[file];
-    struct text text = {0};
+    struct text text = state_file_encode(file, body);
 
     if (ret_either != NULL) *ret_either = false;
-    text_add(&text, "loomcache %s %u\n", def->name, def->version);
-    text_add_bytes(&text, body.data, body.len);
-    if (!text.failed) text_add(&text, CRC_LINE, crc32c(0, text.at, text.used));
     int rc =
         text.failed ? -ENOMEM : disk_replace(disk, dir, def->name, text.at, text.used, ret_either);
 

@@ -5,7 +5,8 @@
  *   crc 89abcdef             a line with the CRC-32C of all previous bytes
  *
  * No version changes the first or the last line, so an intact file of any release can be told from
- * a damaged one. A file is only ever replaced atomically, so a crash cannot damage it.
+ * a damaged one. Except for `history`, a file is only ever replaced atomically, so a crash cannot
+ * damage it.
  *
  * Thread: any, but only one thread at a time may write a file.
  * Cost: these functions wait for the disk. See plugins/internal/disk for a write with a timeout. */
@@ -28,6 +29,7 @@ enum state_file {
     STATE_FILE_RESTORED,
     STATE_FILE_SET_ASIDE,
     STATE_FILE_REDIS_FILES,
+    STATE_FILE_HISTORY,
     STATE_FILE_COUNT
 };
 
@@ -54,6 +56,11 @@ int state_file_corrupt(const char *dir, enum state_file file, const char *why, s
  * disk_replace(). */
 int state_file_write(struct disk *disk, const char *dir, enum state_file file,
                      struct loom_slice body, bool *ret_either);
+
+/* state_file_overwrite() writes an open file in place, without a sync. Unlike a temporary file that
+ * vanishes, that cannot make a copy of the directory fail. But a power failure can damage the file,
+ * so no data may depend on it. It returns 0 or a negative errno. */
+int state_file_overwrite(struct disk *disk, int fd, enum state_file file, struct loom_slice body);
 
 /* state_file_repair_markers() reports and rewrites the damaged markers. A marker has no body, so
  * its readers only ask whether it exists. The caller has locked the directory. */

@@ -181,7 +181,8 @@ console_step console_post_login, console_post_logout;
 /* endpoint_overview.c */
 console_step console_get_overview;
 /* endpoint_node.c */
-console_step console_get_doctor, console_get_cluster, console_get_advisor, console_get_top;
+console_step console_get_doctor, console_get_history;
+console_step console_get_cluster, console_get_advisor, console_get_top;
 /* endpoint_settings.c */
 console_step console_get_policies, console_post_policy, console_get_plugins, console_get_plugin,
     console_get_settings, console_post_setting;

@@ -1,5 +1,5 @@
-/* This file implements the endpoints that report figures: the doctor's findings, the cluster, the
- * advisor and the top keys. */
+/* This file implements the endpoints that report figures: the doctor's findings and history, the
+ * cluster, the advisor and the top keys. */
 #include "core/server/module.h"
 #include "plugins/internal/console/console.h"
 
@@ -25,6 +25,18 @@ void console_get_doctor(struct console_request *request)
 {
     ASK(request, WORD("LOOM.DOCTOR"));
     console_then(request, emit_findings);
+}
+
+static void emit_events(struct console_request *request)
+{
+    if (console_check_reply(request))
+        request->body = JSON_OF({"events", emit_reply(&request->replies)});
+}
+
+void console_get_history(struct console_request *request)
+{
+    ASK(request, WORD("LOOM.HISTORY"));
+    console_then(request, emit_events);
 }
 
 /* ---- reports of other plugins ---------------------------------------------------------------- */

@@ -41,6 +41,7 @@ static const struct console_endpoint endpoints[] = {
     {"ttl", true, CONSOLE_FULL, NULL, NULL, console_post_ttl},
     {"settings", false, CONSOLE_FULL, "settings", "config get -", console_get_settings},
     {"setting", true, CONSOLE_FULL, "change_settings", "config set - -", console_post_setting},
+    {"history", false, CONSOLE_FULL, "history", "loom.history", console_get_history},
     {"slowlog", false, CONSOLE_FULL, "slowlog", "slowlog get", console_get_slowlog},
     {"clients", false, CONSOLE_FULL, "clients", "client list", console_get_clients},
     {"kill", true, CONSOLE_FULL, "kill_client", "client kill id -", console_post_kill},

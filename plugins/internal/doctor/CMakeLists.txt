@@ -1,1 +1,1 @@
-loom_internal_plugin(ORDER 222 ABOUT "Runs the health checks of all plugins: LOOM.DOCTOR.")
+loom_internal_plugin(ORDER 222 ABOUT "Health checks and events: LOOM.DOCTOR and LOOM.HISTORY.")

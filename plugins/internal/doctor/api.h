@@ -10,12 +10,12 @@
  *     .services = (const struct service[]){
  *         {SERVICE_CHECKS, (const struct doctor_check[]){{"bell_cracked", check_bell}, {0}}}, {0}},
  *
- * A finding describes the present, so it must end by itself when the fault ends. Add each check to
- * the table in docs/guides/monitoring.md.
+ * A finding describes the present, so it must end by itself when the fault ends. The node's history
+ * records its beginning and its end. Add each check to the table in docs/guides/monitoring.md.
  *
  * Thread: [any-thread], but only one check runs at a time. Checks run once a second and for each
  * LOOM.DOCTOR, from MODULE_SERVE until MODULE_CANCEL. A check must be fast, and must not lock a
- * partition or wait for a disk or a peer. */
+ * partition or wait for a disk or a peer, unless it sets uses_disk. */
 #ifndef PLUGINS_INTERNAL_DOCTOR_API_H
 #define PLUGINS_INTERNAL_DOCTOR_API_H
 
@@ -24,6 +24,7 @@
 #define SERVICE_CHECKS "checks" /* The table is an array of struct doctor_check that ends in {0}. */
 #define FINDING_TEXT_BYTES 600  /* A longer text or value is truncated. */
 #define TREND_SECONDS 10
+#define TREND_LONG_SECONDS 60
 
 enum finding_level {
     FINDING_NOTE, /* Nothing is wrong, but the operator should know. */
@@ -37,12 +38,14 @@ struct trend {
     uint64_t unchanged_ms; /* The time for which the number has had its present value. */
     uint64_t growth;       /* The sum of its increases in the last TREND_SECONDS. */
     uint32_t n_seconds;    /* The number of these seconds in which it has increased. */
+    uint64_t long_growth;  /* The sum of its increases in the last TREND_LONG_SECONDS. */
 };
 
 /* The argument of a check. All strings that its functions receive are copied. */
 struct diagnosis {
     struct server *server;
     uint64_t run; /* This number is the same for all checks of one run, so they can share work. */
+    bool is_requested; /* True in a check with uses_disk if LOOM.DOCTOR has asked for this run. */
     /* report() adds a finding. The text is a fixed phrase, the thing, and then the remedy. `node`
      * is the member that the text names, or "" for the whole cluster. It is NULL for this node,
      * whose name the doctor then adds. If several members report the same check about the same
@@ -57,6 +60,11 @@ struct diagnosis {
      * therefore the time for which a condition has lasted. */
     struct trend (*trend)(struct diagnosis *d, uint64_t number, const char *key_format, ...)
         LOOM_PRINTF(3, 4);
+    /* event() adds a line to the node's history, under the name of the check. */
+    void (*event)(struct diagnosis *d, const char *format, ...) LOOM_PRINTF(2, 3);
+    /* announce_delay() lets a check with uses_disk say that it needs over a few milliseconds.
+     * LOOM.DOCTOR then reports that it is running, instead of waiting for it. */
+    void (*announce_delay)(struct diagnosis *d);
 };
 
 /* A property on which the members disagree. A member that has not stated it is left out. */
@@ -76,6 +84,11 @@ struct doctor_check {
     /* True if /health also lists the findings among its reasons. run() is then called for each
      * probe too, at any time and concurrently, and may call only report(). */
     bool is_probed;
+    /* True if run() may wait for a disk or a child process. It then runs on the doctor's own
+     * thread, every two seconds and for each LOOM.DOCTOR, at the same time as the other checks. It
+     * may call only report() and announce_delay(). It should do costly work only if a file has
+     * changed, or if is_requested is set. */
+    bool uses_disk;
 };
 
 /* CHECKS_EACH iterates over the checks of all modules. */

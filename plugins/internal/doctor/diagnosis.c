@@ -9,6 +9,7 @@
 #define RESULT_BYTES_MAX (SURVEY_BYTES_MAX / 16)
 #define TRENDS_MAX 2048u
 #define MEMBERS_MAX 256u
+#define DISK_CHECKS_LATE_MS 15000u
 
 const char *const finding_levels[FINDING_LEVELS] = {"note", "warn", "bad"};
 
@@ -48,7 +49,7 @@ struct run {
 
 struct tracked {
     uint64_t key, run, number, changed_ms, second;
-    uint64_t growth[TREND_SECONDS]; /* The increase in each second, by its remainder. */
+    uint64_t growth[TREND_LONG_SECONDS]; /* The increase in each second, by its remainder. */
 };
 
 /* A text may quote a peer that was refused, so its control characters are replaced. */
@@ -124,26 +125,48 @@ static LOOM_PRINTF(3, 4) struct trend
     struct tracked *t = find_tracked(run, key, number);
 
     if (t == NULL) return trend;
-    for (uint64_t i = 1; t->second + i <= second && i <= TREND_SECONDS; i++)
-        t->growth[(t->second + i) % TREND_SECONDS] = 0;
-    if (number > t->number) t->growth[second % TREND_SECONDS] += number - t->number;
+    for (uint64_t i = 1; t->second + i <= second && i <= TREND_LONG_SECONDS; i++)
+        t->growth[(t->second + i) % TREND_LONG_SECONDS] = 0;
+    if (number > t->number) t->growth[second % TREND_LONG_SECONDS] += number - t->number;
     if (number != t->number) t->changed_ms = run->now_ms;
     t->number = number;
     t->second = second;
     t->run = d->run;
     trend.unchanged_ms = run->now_ms - t->changed_ms;
-    for (size_t i = 0; i < TREND_SECONDS; i++) {
-        trend.growth += t->growth[i];
-        trend.n_seconds += t->growth[i] > 0;
+    for (size_t age = 0; age < TREND_LONG_SECONDS; age++) {
+        uint64_t growth = t->growth[(second + TREND_LONG_SECONDS - age) % TREND_LONG_SECONDS];
+
+        trend.long_growth += growth;
+        if (age >= TREND_SECONDS) continue;
+        trend.growth += growth;
+        trend.n_seconds += growth > 0;
     }
     return trend;
 }
+
+static LOOM_PRINTF(2, 3) void add_event(struct diagnosis *d, const char *format, ...)
+{
+    char text[HISTORY_TEXT_BYTES];
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    doctor_history_add(&doctor_of(d->server)->history, FINDING_NOTE, ((struct run *)d)->check,
+                       text);
+}
+
+static void announce_delay(struct diagnosis *d) { disk_checks_announce_delay(d->server); }
 
 static struct run run_begin(struct server *server, struct text *out)
 {
     text_add_bytes(out, &(char){DOCTOR_FORMAT}, 1);
     return (struct run){
-        {server, 0, add_finding, add_property, update_trend}, out, "", 0, clock_boot_ms()};
+        {server, 0, false, add_finding, add_property, update_trend, add_event, announce_delay},
+        out,
+        "",
+        0,
+        clock_boot_ms()};
 }
 
 static struct diagnosis *run_select(struct run *run, const char *check)
@@ -177,6 +200,14 @@ static void add_problem(struct statistics_reader *reader, enum health_problem pr
                     "disk stalled: the disk of %s does not respond, so the node cannot store "
                     "writes. Check the device and the kernel's log",
                     node);
+    else if (problem == PROBLEM_WAL_LOST)
+        add_finding(
+            run_select(run, "wal_lost"), FINDING_BAD, NULL,
+            "%s, so the node stores no writes, and a restart may lose its keys. Move it "
+            "back if you can. Otherwise run loomctl export FILE before the node "
+            "stops, start it with an empty directory, and run loomctl import FILE. A member "
+            "whose keys have other copies needs only the empty directory",
+            message);
     else if (problem == PROBLEM_WARNING)
         add_finding(run_select(run, "not_serving"), FINDING_WARN, NULL, "not serving all keys: %s",
                     message);
@@ -198,7 +229,101 @@ static void run_checks(struct run *run, bool may_run)
         return;
     }
     CHECKS_EACH (check)
-        if (check->run != NULL) check->run(run_select(run, check->name));
+        if (check->run != NULL && !check->uses_disk) check->run(run_select(run, check->name));
+    bool is_delayed;
+    uint64_t running_ms = disk_checks_copy(server, run->out, &is_delayed);
+
+    if (running_ms >= DISK_CHECKS_LATE_MS)
+        add_finding(run_select(run, "restart_unchecked"), FINDING_WARN, NULL,
+                    "restart not checked: the check of the node's files has not ended within %u s. "
+                    "Check the disks of its configuration, its plugins and its data",
+                    DISK_CHECKS_LATE_MS / 1000);
+    else if (is_delayed)
+        add_finding(run_select(run, "restart_unchecked"), FINDING_NOTE, NULL,
+                    "restart not checked yet: a file has changed. Ask again in a moment");
+}
+
+void diagnosis_run_disk_checks(struct server *server, bool is_requested, struct text *ret)
+{
+    struct run run = run_begin(server, ret);
+
+    run.diagnosis.is_requested = is_requested;
+    CHECKS_EACH (check)
+        if (check->uses_disk) check->run(run_select(&run, check->name));
+}
+
+/* has_finding() looks for a finding above a note, with the check and the node of `like`, that
+ * precedes it if both are in `result`. */
+static bool has_finding(struct loom_slice result, const struct record *like)
+{
+    struct record r;
+
+    for (struct loom_slice rest = records_open(result);
+         records_next(&rest, &r) && r.check != like->check;)
+        if ((r.kind & RECORD_LEVEL) > FINDING_NOTE && strcmp(r.check, like->check) == 0 &&
+            strcmp(r.subject, like->subject) == 0)
+            return true;
+    return false;
+}
+
+static bool has_any_finding(struct loom_slice result)
+{
+    struct record r;
+
+    for (struct loom_slice rest = records_open(result); records_next(&rest, &r);)
+        if ((r.kind & RECORD_LEVEL) > FINDING_NOTE) return true;
+    return false;
+}
+
+static size_t first_sentence_bytes(const char *text)
+{
+    const char *end = strstr(text, ". ");
+
+    return end != NULL ? (size_t)(end - text) : strlen(text);
+}
+
+/* record_missing() adds an event for each finding of `result` that `other` lacks. */
+static void record_missing(struct doctor_history *history, struct loom_slice result,
+                           struct loom_slice other, bool has_ended)
+{
+    char text[HISTORY_TEXT_BYTES];
+    struct record r;
+
+    for (struct loom_slice rest = records_open(result); records_next(&rest, &r);) {
+        enum finding_level level = r.kind & RECORD_LEVEL;
+
+        if (level == FINDING_NOTE || has_finding(other, &r) || has_finding(result, &r)) continue;
+        bool names_node = !(r.kind & RECORD_OWN) && *r.subject != '\0';
+
+        /* A finding begins with a fixed phrase, and its remedy follows the first sentence. */
+        if (has_ended)
+            snprintf(text, sizeof text, "ended: %.*s%s%s", (int)strcspn(r.text, ":"), r.text,
+                     names_node ? ": " : "", names_node ? r.subject : "");
+        else snprintf(text, sizeof text, "%.*s", (int)first_sentence_bytes(r.text), r.text);
+        doctor_history_add(history, has_ended ? FINDING_NOTE : level, r.check, text);
+    }
+}
+
+void diagnosis_replace(struct server *server, struct text *stored, struct text result)
+{
+    struct doctor *doctor = doctor_of(server);
+
+    pthread_mutex_lock(&doctor->result_lock);
+    struct loom_slice before = text_bytes(stored);
+
+    /* Every member begins without its peers. Only the findings that outlast that are events. */
+    if (stored == &doctor->own && doctor->settling_until_ms != 0) {
+        before = slice_of("", 0);
+        if (!has_any_finding(text_bytes(&result)) || clock_boot_ms() >= doctor->settling_until_ms)
+            doctor->settling_until_ms = 0;
+    }
+    if (doctor->settling_until_ms == 0 && !LOAD_RELAXED(server->stopping) && !result.failed) {
+        record_missing(&doctor->history, before, text_bytes(&result), true);
+        record_missing(&doctor->history, text_bytes(&result), before, false);
+    }
+    text_free(stored);
+    *stored = result;
+    pthread_mutex_unlock(&doctor->result_lock);
 }
 
 void diagnosis_run(struct server *server)
@@ -219,10 +344,7 @@ void diagnosis_run(struct server *server)
         run.diagnosis.run = ++doctor->n_runs;
         run_checks(&run, doctor->may_run);
     }
-    pthread_mutex_lock(&doctor->result_lock);
-    text_free(&doctor->own);
-    doctor->own = result;
-    pthread_mutex_unlock(&doctor->result_lock);
+    diagnosis_replace(server, &doctor->own, result);
     if (!is_stuck) pthread_mutex_unlock(&doctor->run_lock);
 }
 

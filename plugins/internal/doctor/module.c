@@ -1,4 +1,4 @@
-/* This file defines the module "doctor": LOOM.DOCTOR, the periodic checks and their metric. */
+/* This file defines the module "doctor": its commands, the periodic checks and their metric. */
 #include "core/base/clock.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/loop.h"
@@ -6,23 +6,33 @@
 #include "plugins/internal/doctor/doctor.h"
 
 #define CHECK_EVERY_MS 1000u
+#define SETTLING_MS 15000u
 /* Every member asks every other, so a large cluster must ask less often. */
 #define SURVEY_EVERY_MS 5000u
 #define SURVEY_EACH_NODE_MS 200u
 
-/* The question of a survey: whether the checks must run again, or the last result suffices. */
+/* The question of a survey: run the checks again, send their last result, or send the history. */
 #define ASK_FRESH "f"
 #define ASK_LAST "l"
+#define ASK_HISTORY "h"
 
 static void doctor_surveyed(struct server *server, struct loom_slice question, struct text *answer)
 {
     struct doctor *doctor = doctor_of(server);
 
-    if (slice_equal_text(question, ASK_FRESH)) diagnosis_run(server);
+    if (slice_equal_text(question, ASK_HISTORY)) {
+        doctor_history_write(&doctor->history, answer);
+        return;
+    }
+    if (slice_equal_text(question, ASK_FRESH)) {
+        disk_checks_refresh(server);
+        diagnosis_run(server);
+    }
     pthread_mutex_lock(&doctor->result_lock);
     if (doctor->own.used > 0) text_add_bytes(answer, doctor->own.at, doctor->own.used);
     answer->failed |= doctor->own.failed;
     pthread_mutex_unlock(&doctor->result_lock);
+    if (answer->used > 0 && server->cluster != NULL) incidents_add_clock(answer);
 }
 
 /* ---- LOOM.DOCTOR ----------------------------------------------------------------------------- */
@@ -89,13 +99,24 @@ static void finish_doctor(struct call *call, const struct survey *survey)
     text_free(&compared);
 }
 
-static void run_doctor(struct call *call)
+static void ask_members(struct call *call, const char *name, const char *question,
+                        void (*finish)(struct call *call, const struct survey *survey))
 {
     bool local = call->argc > 1 || !LOAD_RELAXED(server_of(call)->serving);
 
     if (call->argc > 2 || (call->argc == 2 && !slice_is(call->argv[1], "local")))
-        call_error(call, "syntax error: expected LOOM.DOCTOR [LOCAL]");
-    else survey_run(call, &doctor_module, slice_of_text(ASK_FRESH), local, finish_doctor);
+        call_error(call, "syntax error: expected %s [LOCAL]", name);
+    else survey_run(call, &doctor_module, slice_of_text(question), local, finish);
+}
+
+static void run_doctor(struct call *call)
+{
+    ask_members(call, "LOOM.DOCTOR", ASK_FRESH, finish_doctor);
+}
+
+static void run_history(struct call *call)
+{
+    ask_members(call, "LOOM.HISTORY", ASK_HISTORY, doctor_history_reply);
 }
 
 static const struct command doctor_commands[] = {
@@ -103,6 +124,12 @@ static const struct command doctor_commands[] = {
             "server", "1.0.0", "[LOCAL]",
             "Returns the findings of the health checks of all members, the worst first.",
             .acl.categories = LOOM_CATEGORY_ADMIN, .acl.redis_commands = "info"),
+    CMD_DEF("loom.history", run_history, -1, COMMAND_ADMIN | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
+            "server", "1.0.0", "[LOCAL]",
+            "Returns the recent starts, findings, elections and changes of all members, the newest "
+            "first.",
+            .acl.categories = LOOM_CATEGORY_ADMIN,
+            .acl.redis_commands = "info config|get acl|users"),
     CMD_END,
 };
 
@@ -114,10 +141,7 @@ static void finish_periodic_survey(struct server *server, const struct survey *s
     struct text compared = {0};
 
     diagnosis_compare(server, survey, &compared);
-    pthread_mutex_lock(&doctor->result_lock);
-    text_free(&doctor->compared);
-    doctor->compared = compared;
-    pthread_mutex_unlock(&doctor->result_lock);
+    diagnosis_replace(server, &doctor->compared, compared);
     doctor->next_survey_ms =
         clock_boot_ms() + SURVEY_EVERY_MS + SURVEY_EACH_NODE_MS * survey->n_answers;
 }
@@ -174,6 +198,9 @@ static int doctor_prepare(struct server *server, struct error *error)
     (void)error;
     pthread_mutex_init(&doctor_of(server)->run_lock, NULL);
     pthread_mutex_init(&doctor_of(server)->result_lock, NULL);
+    pthread_mutex_init(&doctor_of(server)->history.lock, NULL);
+    pthread_mutex_init(&doctor_of(server)->disk.lock, NULL);
+    pthread_cond_init(&doctor_of(server)->disk.changed, NULL);
     return 0;
 }
 
@@ -191,14 +218,22 @@ static int doctor_serve(struct server *server, struct error *error)
 {
     struct doctor *doctor = doctor_of(server);
 
-    (void)error;
     loop_post_all(server, outcomes_reserve_codes, NULL);
+    pthread_mutex_lock(&doctor->result_lock);
+    doctor->settling_until_ms = clock_boot_ms() + SETTLING_MS;
+    pthread_mutex_unlock(&doctor->result_lock);
+    config_lock(server->config);
+    const struct config_key *dir = config_find(server->config, "persistence.dir");
+
+    config_unlock(server->config);
+    doctor_history_open(&doctor->history,
+                        server->config->server.persistence_enabled ? dir->text : "");
     allow_checks(doctor, true);
     diagnosis_run(server);
     uv_timer_init(&server->uv, &doctor->timer);
     doctor->timer.data = server;
     uv_timer_start(&doctor->timer, on_check_timer, CHECK_EVERY_MS, CHECK_EVERY_MS);
-    return 0;
+    return disk_checks_start(server, error);
 }
 
 static void doctor_cancel(struct server *server)
@@ -216,6 +251,7 @@ static void doctor_close(struct server *server)
     struct doctor *doctor = doctor_of(server);
 
     text_free(&doctor->trends);
+    text_free(&doctor->disk.result);
     text_free(&doctor->own);
     text_free(&doctor->compared);
 }
@@ -227,9 +263,14 @@ const struct module doctor_module = {
     .statistics =
         (const struct statistics_source[]){{STATISTICS_LOOMCACHE, .report = doctor_statistics},
                                            {0}},
-    .services = (const struct service[]){{SERVICE_CHECKS, outcome_checks}, {0}},
+    .services = (const struct service[]){{SERVICE_CHECKS, outcome_checks},
+                                         {SERVICE_CHECKS, incident_checks},
+                                         {0}},
     .start = {[MODULE_PREPARE] = doctor_prepare, [MODULE_SERVE] = doctor_serve},
-    .stop = {[MODULE_CANCEL] = doctor_cancel, [MODULE_CLOSE] = doctor_close},
+    .stop = {[MODULE_CANCEL] = doctor_cancel,
+             [MODULE_DETACH] = disk_checks_stop,
+             [MODULE_CLOSE] = doctor_close},
     .tick = doctor_tick,
     .surveyed = doctor_surveyed,
+    .audited = incidents_audited,
 };

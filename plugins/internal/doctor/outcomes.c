@@ -346,6 +346,8 @@ const struct doctor_check outcome_checks[] = {
     /* diagnosis.c reports these itself. The metric needs their names. */
     {"disk_full", .run = NULL},
     {"disk_stalled", .run = NULL},
+    {"wal_lost", .run = NULL},
+    {"restart_unchecked", .run = NULL},
     {"not_serving", .run = NULL},
     {"node_silent", .run = NULL},
     {0},

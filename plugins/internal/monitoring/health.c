@@ -73,6 +73,8 @@ static void add_state(struct json *body, const struct health *health, bool servi
     } else if (!serving) {
         status = "starting";
         reason = "\"the node is starting\"";
+    } else if (health->worst == PROBLEM_WAL_LOST) {
+        status = "wal_lost";
     } else if (health->worst == PROBLEM_DISK_STALLED) {
         status = "disk_stalled";
     } else if (health->worst == PROBLEM_DISK_FULL) {

@@ -5,14 +5,14 @@
  *
  * - /health returns 503 with the status "starting" or "stopping", if recovery is stuck, or if the
  *   node was removed from its cluster. It returns 200 with "recovering" and a "percent" field while
- *   data is loaded from disk, and with "disk_full" or "disk_stalled", because a restart would not
- *   help. It returns 200 with the status "waiting" if the cluster has not formed, or if
+ *   data is loaded from disk, and with "disk_full", "disk_stalled" or "wal_lost", because a restart
+ *   would not help. It returns 200 with the status "waiting" if the cluster has not formed, or if
  *   no data group has a reachable leader. That case is not an error, because an orchestrator may
  *   start or publish the other nodes only once this one is healthy.
  * - /livez returns 200 unless a plugin call is stuck. A failure means that the node should be
  *   restarted. It takes no lock, so its body lists no other problem.
  * - /readyz returns 503 while the node is starting, recovering, waiting or stopping, and while
- *   its disk is full or stalled. A member also waits while others can serve more keys. A failure
+ *   it cannot write its WAL. A member also waits while others can serve more keys. A failure
  *   means that clients should not be sent to the node.
  *
  * "reasons" lists the current problems as messages. It can be non-empty while the status is "ok",

@@ -6,6 +6,7 @@
 #include "core/plugin/host.h"
 #include "plugins/internal/plugin_safety/crash_marker.h"
 #include "plugins/internal/plugin_safety/plugin_safety.h"
+#include "plugins/internal/plugin_safety/restart.h"
 
 /* ---- the builds of the members --------------------------------------------------------------- */
 
@@ -53,6 +54,7 @@ static void report_builds_differ(struct diagnosis *d, const struct property_diff
 static const struct doctor_check safety_checks[] = {
     {"plugin_builds_differ", .run = state_builds, .differs = report_builds_differ},
     {"policy_crashed", .run = crash_marker_diagnose},
+    {"restart_fails", .run = restart_diagnose, .uses_disk = true},
     {0},
 };
 
@@ -70,16 +72,34 @@ static int safety_prepare(struct config *config, char *const *environment, struc
                                          .substitute = crash_marker_substitute,
                                          .blame = crash_marker_blame,
                                          .create_thread = threads_create};
+    dry_start_prepare();
     crash_report_install();
     return 0;
+}
+
+static void safety_loaded(struct config *config)
+{
+    crash_marker_open(config);
+    dry_start_describe(config);
+}
+
+static void safety_close(struct server *server)
+{
+    crash_marker_close(server);
+    restart_close();
 }
 
 const struct module plugin_safety_module = {
     .name = "plugin_safety",
     .options = &(const struct config_table){.defs = (const struct config_def[]){{0}},
                                             .prepare = safety_prepare,
-                                            .loaded = crash_marker_open},
+                                            .check_sections = dry_start_check_early,
+                                            .loaded = safety_loaded},
     .services = (const struct service[]){{SERVICE_CHECKS, safety_checks}, {0}},
-    .start = {[MODULE_LOAD] = crash_marker_begin_start, [MODULE_SERVE] = crash_marker_end_start},
-    .stop = {[MODULE_CLOSE] = crash_marker_close},
+    .start = {[MODULE_PREPARE] = restart_open,
+              [MODULE_LOAD] = crash_marker_begin_start,
+              [MODULE_SERVE] = crash_marker_end_start},
+    .stop = {[MODULE_CLOSE] = safety_close},
+    .check_config = dry_start_check,
+    .audited = restart_audited,
 };

@@ -32,6 +32,10 @@ void crash_marker_blame(const struct plugin *plugin);
 int threads_create(typeof(pthread_create) *create, pthread_t *ret, const pthread_attr_t *attributes,
                    void *(*run)(void *), void *arg);
 
+/* child_spawn() runs argv[0], and connects its stdout and stderr to *ret_fd, which does not block.
+ * It returns 0 or an errno value. The caller closes the descriptor, and waits for the process. */
+int child_spawn(const char *const *argv, char *const *environment, pid_t *ret_pid, int *ret_fd);
+
 /* crash_report_install() installs the handler of fatal signals, once for the process. [init] */
 void crash_report_install(void);
 

@@ -53,7 +53,26 @@ static bool find_program(char ret[PATH_MAX])
     return slash != NULL && access(ret, X_OK) == 0;
 }
 
-/* spawn_program() connects stdout and stderr to c->fd. It returns 0 or an errno value. */
+int child_spawn(const char *const *argv, char *const *environment, pid_t *ret_pid, int *ret_fd)
+{
+    posix_spawn_file_actions_t actions;
+    int ends[2], rc;
+
+    if (pipe2(ends, O_CLOEXEC) != 0) return errno;
+    fcntl(ends[0], F_SETFL, O_NONBLOCK);
+    posix_spawn_file_actions_init(&actions);
+    rc = posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO);
+    if (rc == 0) rc = posix_spawn_file_actions_adddup2(&actions, ends[1], STDERR_FILENO);
+    if (rc == 0)
+        rc = posix_spawn(ret_pid, argv[0], &actions, NULL, (char *const *)(uintptr_t)argv,
+                         environment);
+    posix_spawn_file_actions_destroy(&actions);
+    close(ends[1]);
+    if (rc == 0) *ret_fd = ends[0];
+    else close(ends[0]);
+    return rc;
+}
+
 static int spawn_program(struct preflight_check *c, const char *program)
 {
     const struct plugin *plugin = c->plugin;
@@ -62,24 +81,10 @@ static int spawn_program(struct preflight_check *c, const char *program)
                           "--path", plugin != NULL ? registry_path(plugin->registry) : "",
                           c->file,  NULL};
     char *environment[OPTIONS_MAX + 2] = {NULL};
-    posix_spawn_file_actions_t actions;
-    int ends[2], rc;
 
     for (size_t at = 0, n = 0; at < c->variables.used; at += strlen(environment[n++]) + 1)
         environment[n] = c->variables.at + at;
-    if (pipe2(ends, O_CLOEXEC) != 0) return errno;
-    fcntl(ends[0], F_SETFL, O_NONBLOCK);
-    posix_spawn_file_actions_init(&actions);
-    rc = posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO);
-    if (rc == 0) rc = posix_spawn_file_actions_adddup2(&actions, ends[1], STDERR_FILENO);
-    if (rc == 0)
-        rc = posix_spawn(&c->pid, program, &actions, NULL, (char *const *)(uintptr_t)argv,
-                         environment);
-    posix_spawn_file_actions_destroy(&actions);
-    close(ends[1]);
-    if (rc == 0) c->fd = ends[0];
-    else close(ends[0]);
-    return rc;
+    return child_spawn(argv, environment, &c->pid, &c->fd);
 }
 
 static bool start_check(struct preflight_check *c)
@@ -257,7 +262,7 @@ static int let_run(uint64_t content_hash)
 /* At startup, a file is not checked, because the node has nothing to lose yet. */
 int preflight_check_file(const char *path, uint64_t content_hash, struct error *error)
 {
-    if (attempt == NULL) return 0;
+    if (attempt == NULL || content_hash == 0) return 0;
     int rc = crash_marker_check_build(content_hash, strrchr(path, '/') + 1, error);
 
     if (rc == 0) rc = get_result(new_check(NULL, NULL, path, content_hash), true, error);

@@ -3,21 +3,23 @@
 #include "plugins/internal/tls/certificates.h"
 
 #include <string.h>
-#include <sys/stat.h>
+#include <sys/param.h>
 
 #include "core/base/hash.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/server/audit.h"
+#include "plugins/internal/common/file_stamp.h"
 
 #define POLL_MS 1000
 /* A failed reload is retried after this many polls even if no file has changed, because a
  * certificate may have become valid. */
 #define RETRY_POLLS 10
+#define HOUR_S 3600
 #define DAY_S 86400
 
 enum tls_context_kind { NODE_CONTEXT, PEER_CONTEXT, CONTEXTS };
-enum urgency { URGENCY_NONE, URGENCY_MONTH, URGENCY_WEEK, URGENCY_EXPIRED };
+enum urgency { URGENCY_NONE, URGENCY_SOON, URGENCY_URGENT, URGENCY_EXPIRED };
 
 static const char *const use_names[TLS_USES] = {"clients", "peers", "http"};
 static const char *const file_names[CONTEXTS][TLS_FILES] = {
@@ -38,6 +40,7 @@ struct certificates {
     /* Unix time at which each file expires; 0 if the file is not configured or the peer context
      * shares it with the node context. */
     int64_t expiry_s[CONTEXTS][TLS_FILES];
+    int64_t lifetime_s[CONTEXTS][TLS_FILES];
     uint64_t n_reloads, n_failed_reloads, n_accepted[TLS_USES], n_refused[TLS_USES];
 
     /* The configuration lock protects the following members. */
@@ -48,25 +51,16 @@ struct certificates {
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
-/* fingerprint_files() hashes the inode, size and ctime of all configured files. stat() follows
- * symbolic links, so it also detects the swap of a directory link with which Kubernetes updates a
- * secret. */
 static uint64_t fingerprint_files(const struct tls_config *tls)
 {
     const char *const files[] = {tls->cert_file,   tls->key_file,       tls->ca_file,
                                  tls->crl_file,    tls->peer_cert_file, tls->peer_key_file,
                                  tls->peer_ca_file};
-    int64_t attributes[sizeof files / sizeof *files][4] = {{0}};
-    struct stat st;
+    uint64_t stamps[sizeof files / sizeof *files];
 
-    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
-        if (*files[i] == '\0' || stat(files[i], &st) != 0) continue;
-        attributes[i][0] = (int64_t)st.st_ino;
-        attributes[i][1] = st.st_size;
-        attributes[i][2] = st.st_ctim.tv_sec;
-        attributes[i][3] = st.st_ctim.tv_nsec;
-    }
-    return hash_key(attributes, sizeof attributes, 0, 0);
+    for (size_t i = 0; i < sizeof files / sizeof *files; i++)
+        stamps[i] = *files[i] != '\0' ? file_stamp(files[i]) : 0;
+    return hash_key(stamps, sizeof stamps, 0, 0);
 }
 
 static void release_contexts(struct tls_context *contexts[CONTEXTS])
@@ -112,6 +106,9 @@ static void publish_expiry(struct certificates *certs)
 
             if (i == PEER_CONTEXT && s == certs->expiry_s[NODE_CONTEXT][file]) s = 0;
             if (s != certs->expiry_s[i][file]) certs->warned[i][file] = URGENCY_NONE;
+            if (s != 0)
+                STORE_RELAXED(certs->lifetime_s[i][file],
+                              tls_context_lifetime_s(certs->contexts[i], file));
             STORE_RELAXED(certs->expiry_s[i][file], s);
         }
 }
@@ -222,15 +219,19 @@ int certificates_check(const struct config *config, struct error *error)
 /* ---- expiry ---------------------------------------------------------------------------------- */
 
 /* check_expiry() returns how soon a file expires and, unless that is URGENCY_NONE, writes a warning
- * to `ret`. A revocation list is valid for only days or weeks, so it causes a warning only on its
- * last day. */
-static enum urgency check_expiry(int64_t expiry_s, int context, enum tls_file file, char *ret,
-                                 size_t capacity)
+ * to `ret`. Issuers such as cert-manager renew when a third of the lifetime is left, so only its
+ * last quarter is a reason to warn. A revocation list is replaced much later. */
+static enum urgency check_expiry(const struct certificates *certs, int context, enum tls_file file,
+                                 char *ret, size_t capacity)
 {
+    int64_t expiry_s = LOAD_RELAXED(certs->expiry_s[context][file]);
+    int64_t lifetime_s = LOAD_RELAXED(certs->lifetime_s[context][file]);
     int64_t left_s = expiry_s - (int64_t)(clock_unix_ms() / 1000);
+    int64_t urgent_s = MIN((file == TLS_CRL ? 1 : 7) * DAY_S, lifetime_s / 8);
+    int64_t soon_s = file == TLS_CRL ? urgent_s : MIN(30 * DAY_S, lifetime_s / 4);
     const char *name = file_names[context][file];
 
-    if (expiry_s == 0 || left_s > (file == TLS_CRL ? 1 : 30) * DAY_S) return URGENCY_NONE;
+    if (expiry_s == 0 || left_s > soon_s) return URGENCY_NONE;
     if (left_s <= 0) {
         snprintf(
             ret, capacity,
@@ -238,12 +239,14 @@ static enum urgency check_expiry(int64_t expiry_s, int context, enum tls_file fi
             name);
         return URGENCY_EXPIRED;
     }
-    int days = file == TLS_CRL ? 1 : left_s > 7 * DAY_S ? 30 : 7;
+    int64_t within_s = left_s > urgent_s ? soon_s : urgent_s;
+    int64_t unit_s = within_s >= DAY_S ? DAY_S : HOUR_S;
+    int n = (int)((within_s + unit_s - 1) / unit_s);
 
     snprintf(ret, capacity,
-             "TLS file expires soon: [tls] %s expires within %d day%s. Replace the file", name,
-             days, days > 1 ? "s" : "");
-    return days == 30 ? URGENCY_MONTH : URGENCY_WEEK;
+             "TLS file expires soon: [tls] %s expires within %d %s%s. Replace the file", name, n,
+             unit_s == DAY_S ? "day" : "hour", n > 1 ? "s" : "");
+    return left_s > urgent_s ? URGENCY_SOON : URGENCY_URGENT;
 }
 
 static void warn_of_expiry(struct certificates *certs)
@@ -252,8 +255,7 @@ static void warn_of_expiry(struct certificates *certs)
 
     for (int i = 0; i < CONTEXTS; i++)
         for (int file = 0; file < TLS_FILES; file++) {
-            enum urgency now =
-                check_expiry(certs->expiry_s[i][file], i, file, message, sizeof message);
+            enum urgency now = check_expiry(certs, i, file, message, sizeof message);
 
             if (now > certs->warned[i][file])
                 LOG_AT(now == URGENCY_EXPIRED ? LOOM_LOG_ERROR : LOOM_LOG_WARN, "tls", "%s",
@@ -503,11 +505,10 @@ void certificates_diagnose(struct diagnosis *d)
     if (certs == NULL) return;
     for (int i = 0; i < CONTEXTS; i++)
         for (int file = 0; file < TLS_FILES; file++) {
-            enum urgency urgency = check_expiry(LOAD_RELAXED(certs->expiry_s[i][file]), i, file,
-                                                message, sizeof message);
+            enum urgency urgency = check_expiry(certs, i, file, message, sizeof message);
 
             if (urgency != URGENCY_NONE)
-                d->report(d, urgency == URGENCY_MONTH ? FINDING_WARN : FINDING_BAD, NULL, "%s",
+                d->report(d, urgency == URGENCY_SOON ? FINDING_WARN : FINDING_BAD, NULL, "%s",
                           message);
         }
     pthread_mutex_lock(&certs->lock);

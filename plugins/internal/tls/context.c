@@ -75,20 +75,23 @@ static bool is_read_to_end(void)
     return true;
 }
 
-static void note_expiry(struct tls_context *context, enum tls_file file, const ASN1_TIME *time)
+static void note_expiry(struct tls_context *context, enum tls_file file, const ASN1_TIME *from,
+                        const ASN1_TIME *to)
 {
     int64_t *known_s = &context->expiry_s[file];
-    struct tm tm;
+    struct tm begin, end;
 
-    if (time == NULL || ASN1_TIME_to_tm(time, &tm) != 1) return;
-    int64_t s = timegm(&tm);
+    if (to == NULL || ASN1_TIME_to_tm(from, &begin) != 1 || ASN1_TIME_to_tm(to, &end) != 1) return;
+    int64_t s = timegm(&end);
 
-    if (*known_s == 0 || (file == TLS_CA ? s > *known_s : s < *known_s)) *known_s = s;
+    if (*known_s != 0 && (file == TLS_CA ? s <= *known_s : s >= *known_s)) return;
+    *known_s = s;
+    context->lifetime_s[file] = s > timegm(&begin) ? s - timegm(&begin) : 0;
 }
 
 static bool add_certificate(struct tls_context *context, enum tls_file file, X509 *x, bool first)
 {
-    note_expiry(context, file, X509_get0_notAfter(x));
+    note_expiry(context, file, X509_get0_notBefore(x), X509_get0_notAfter(x));
     if (file == TLS_CA) return X509_STORE_add_cert(SSL_CTX_get_cert_store(context->ssl), x) == 1;
     if (first) return SSL_CTX_use_certificate(context->ssl, x) == 1;
     return SSL_CTX_add1_chain_cert(context->ssl, x) == 1;
@@ -150,7 +153,7 @@ static int load_crls(struct tls_context *context, const char *name, struct error
     bool ok = (context->crls = sk_X509_CRL_new_null()) != NULL;
 
     while (ok && (crl = PEM_read_bio_X509_CRL(bio, NULL, give_password, NULL)) != NULL) {
-        note_expiry(context, TLS_CRL, X509_CRL_get0_nextUpdate(crl));
+        note_expiry(context, TLS_CRL, X509_CRL_get0_lastUpdate(crl), X509_CRL_get0_nextUpdate(crl));
         ok = X509_STORE_add_crl(store, crl) == 1 && sk_X509_CRL_push(context->crls, crl) > 0;
         if (!ok) X509_CRL_free(crl);
     }
@@ -248,6 +251,11 @@ void tls_context_release(struct tls_context *context)
 int64_t tls_context_expiry_s(const struct tls_context *context, enum tls_file file)
 {
     return context->expiry_s[file];
+}
+
+int64_t tls_context_lifetime_s(const struct tls_context *context, enum tls_file file)
+{
+    return context->lifetime_s[file];
 }
 
 bool tls_context_is_current(const struct tls_context *context)

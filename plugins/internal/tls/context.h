@@ -61,6 +61,8 @@ void tls_context_release(struct tls_context *context);
  * the file. For the CA file it is the latest, because the file contains both the old and the new CA
  * during a rotation. */
 int64_t tls_context_expiry_s(const struct tls_context *context, enum tls_file file);
+/* tls_context_lifetime_s() returns the length of the period of validity that ends at that time. */
+int64_t tls_context_lifetime_s(const struct tls_context *context, enum tls_file file);
 /* tls_context_is_current() returns true if the context's own certificate is valid now, or if it has
  * none. */
 bool tls_context_is_current(const struct tls_context *context);

@@ -10,7 +10,7 @@ struct tls_context {
     uint32_t refs; /* Atomic reference count. */
     SSL_CTX *ssl;
     STACK_OF(X509_CRL) * crls;
-    int64_t expiry_s[TLS_FILES];
+    int64_t expiry_s[TLS_FILES], lifetime_s[TLS_FILES];
 };
 
 /* tls_take_reason() returns a static string that describes the oldest error in this thread's

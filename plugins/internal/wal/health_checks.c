@@ -1,13 +1,26 @@
-/* This file has the health checks of the disk and of snapshots. A full or stalled disk changes the
- * status of the health probes, so statistics.c reports it. */
+/* This file has the health checks of the disk, the data directory and snapshots. A full or stalled
+ * disk and a lost WAL change the status of the health probes, so statistics.c reports them. */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
 
+#include "core/base/clock.h"
+#include "plugins/internal/common/file_stamp.h"
+#include "plugins/internal/common/state_file.h"
+#include "plugins/internal/wal/state/node.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
 #define SYNC_SLOW_NS 100000000ull
 #define SNAPSHOT_STALL_MS 10000u
 /* Progress is known only in percent, and a snapshot writes at least this fast. */
 #define SNAPSHOT_BYTES_PER_MS 5000u
+#define SCRUB_STEP_BYTES (2u << 20)
+#define SCRUB_EVERY_MS 3600000u
+#define FILES_MAX 4096u /* The permissions of further files are not checked. */
+#define SPARE_INODES 8u /* A segment and the small files need these, besides a snapshot. */
 
 static void check_sync_time(struct diagnosis *d)
 {
@@ -52,7 +65,193 @@ static void check_snapshots(struct diagnosis *d)
                   s.snapshot_percent, ms / 1000);
 }
 
+/* ---- the files that a restart needs ---------------------------------------------------------- */
+
+/* checked_node() returns NULL without a WAL, and while a fault of the disk is reported anyway. */
+static struct wal_node *checked_node(const struct diagnosis *d)
+{
+    struct wal_node *w = d->server->wal_node;
+
+    return w != NULL && wal_node_disk_fault(w) == DISK_FAULT_NONE ? w : NULL;
+}
+
+/* These are the state files whose damage stops a start. */
+static void check_state_files(struct diagnosis *d, const struct wal_node *w)
+{
+    static const enum state_file files[] = {STATE_FILE_NODE, STATE_FILE_CLUSTER, STATE_FILE_CLOCK,
+                                            STATE_FILE_DIVERGENCE};
+    uint32_t *seen = &wal_plugin_of(d->server)->seen_state_files;
+    struct error error;
+
+    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
+        int rc = state_file_read(w->disk, w->dir, files[i], NULL, &error);
+        bool is_needed = files[i] == STATE_FILE_NODE ||
+                         (files[i] != STATE_FILE_DIVERGENCE && (*seen & 1u << files[i]));
+
+        if (rc == 0) *seen |= 1u << files[i];
+        if (rc == STATE_FILE_MISSING ? is_needed : rc == LOOM_E_CORRUPT || rc == LOOM_E_UNSUPPORTED)
+            d->report(d, FINDING_BAD, NULL,
+                      "restart would fail: %s. Until the node stops, loomctl export FILE "
+                      "can save its keys",
+                      error.text);
+    }
+}
+
+/* read_manifest() returns false if the directory cannot be read now. */
+static bool read_manifest(const struct wal_node *w, struct checked_snapshot *c, uint64_t sequence)
+{
+    struct snapshot_found found[SNAPSHOT_FOUND_MAX];
+    size_t n = 0;
+
+    if (snapshot_list(w->disk, w->dir, found, &n, NULL, NULL, NULL) != 0) return false;
+    snapshot_found_free(&c->found);
+    *c = (struct checked_snapshot){.sequence = sequence};
+    for (size_t i = 0; i < n; i++)
+        if (found[i].cut.position == LOAD_RELAXED(w->recovery_from) && c->found.memory == NULL)
+            c->found = found[i];
+        else snapshot_found_free(&found[i]);
+    return true;
+}
+
+/* stamp_snapshot() returns a hash of the attributes of all files, or 0 if one is incomplete. */
+static uint64_t stamp_snapshot(const char *dir, const struct snapshot_found *found)
+{
+    char path[PATH_MAX], name[SNAPSHOT_FILE_NAME_BYTES];
+    struct stat st;
+
+    snprintf(path, sizeof path, "%s/%s", dir, found->name);
+    if (stat(path, &st) != 0) return 0;
+    uint64_t stamp = file_content_stamp(&st);
+
+    for (uint16_t group = 0; group < WAL_GROUPS_MAX; group++) {
+        const struct snapshot_file *file = snapshot_manifest_file(found, group);
+
+        if (file == NULL) continue;
+        snapshot_file_name(file, name);
+        snprintf(path, sizeof path, "%s/%s", dir, name);
+        if (stat(path, &st) != 0 || (uint64_t)st.st_size != file->file_bytes) return 0;
+        stamp += file_content_stamp(&st);
+    }
+    return stamp;
+}
+
+/* A snapshot's files never change, so their attributes show damage without a read of the data. */
+static void check_newest_snapshot(struct diagnosis *d, struct wal_node *w)
+{
+    struct checked_snapshot *c = &wal_plugin_of(d->server)->checked_snapshot;
+    uint64_t sequence = LOAD_RELAXED(w->sequence), position = LOAD_RELAXED(w->recovery_from);
+
+    if (position == 0) return;
+    bool is_known =
+        c->found.memory != NULL && c->sequence == sequence && c->found.cut.position == position;
+
+    if (!is_known && !read_manifest(w, c, sequence)) return;
+    uint64_t stamp = c->found.memory != NULL ? stamp_snapshot(w->dir, &c->found) : 0;
+
+    if (c->stamp == 0) c->stamp = stamp;
+    if (stamp != 0 && stamp == c->stamp) return;
+    if (sequence != LOAD_RELAXED(w->sequence) || position != LOAD_RELAXED(w->recovery_from)) return;
+    d->report(d, stamp == 0 ? FINDING_BAD : FINDING_WARN, NULL,
+              "restart may lose data: a file of the newest snapshot in %s %s. Run BGREWRITEAOF to "
+              "write a new snapshot",
+              w->dir, stamp == 0 ? "is missing or damaged" : "was changed by another program");
+}
+
+/* A round over the part of the WAL that recovery would read begins with LOOM.DOCTOR, or hourly. It
+ * stays at a corrupt frame until that is repaired, or a snapshot has made it obsolete. */
+static void scrub_wal(struct diagnosis *d, const struct wal_node *w)
+{
+    struct wal_plugin *own = wal_plugin_of(d->server);
+    uint64_t from = MAX(own->scrub_position, LOAD_RELAXED(w->recovery_from));
+    uint64_t position = from;
+    struct error error;
+
+    if (!d->is_requested && clock_boot_ms() < own->next_scrub_ms) return;
+    int rc = wal_scrub(w->log, &position, SCRUB_STEP_BYTES, &error);
+    bool has_ended = rc != LOOM_E_CORRUPT && position < from + SCRUB_STEP_BYTES;
+
+    own->scrub_position = has_ended ? 0 : position;
+    own->next_scrub_ms = has_ended ? clock_boot_ms() + SCRUB_EVERY_MS : 0;
+    if (rc == LOOM_E_CORRUPT)
+        d->report(d, FINDING_BAD, NULL,
+                  "restart would fail: %s. Run BGREWRITEAOF before the node stops, and check the "
+                  "disk of persistence.dir",
+                  error.text);
+}
+
+/* The node keeps its files open, so it does not notice a chown or a chmod. */
+static bool check_permissions(struct diagnosis *d, const char *path)
+{
+    DIR *dir = faccessat(AT_FDCWD, path, W_OK | X_OK, AT_EACCESS) == 0 ? opendir(path) : NULL;
+    const char *denied = dir == NULL && errno != EMFILE && errno != ENFILE ? "" : NULL;
+    int cause = errno;
+    const struct dirent *entry;
+
+    for (size_t n = 0; dir != NULL && denied == NULL && n < FILES_MAX && (entry = readdir(dir));
+         n++) {
+        const char *name = entry->d_name, *ending = strrchr(name, '.');
+        bool is_written = strcmp(name, "lock") == 0 || (ending && strcmp(ending, ".dat") == 0);
+        bool is_read = strcmp(name, "node") == 0 || strcmp(name, "cluster") == 0 ||
+                       strncmp(name, "snapshot-", strlen("snapshot-")) == 0;
+
+        if ((is_written || is_read) &&
+            faccessat(dirfd(dir), name, R_OK | (is_written ? W_OK : 0), AT_EACCESS) != 0 &&
+            (cause = errno) != ENOENT)
+            denied = name;
+    }
+    if (denied != NULL)
+        d->report(d, FINDING_BAD, NULL,
+                  "restart would fail: cannot use %s/%s in persistence.dir: %s. Restore its owner, "
+                  "its mode or its mount",
+                  path, denied, strerror(cause));
+    if (dir != NULL) closedir(dir);
+    return denied == NULL;
+}
+
+static void check_data_files(struct diagnosis *d)
+{
+    struct wal_node *w = checked_node(d);
+
+    if (w == NULL || !check_permissions(d, w->dir)) return;
+    check_state_files(d, w);
+    check_newest_snapshot(d, w);
+    scrub_wal(d, w);
+}
+
+/* The WAL shrinks only after another snapshot has fit beside it, or in place of its old
+ * segments. */
+static void check_disk_space(struct diagnosis *d)
+{
+    const struct wal_node *w = checked_node(d);
+    struct wal_node_status s;
+    struct statvfs volume;
+
+    if (w == NULL || statvfs(w->dir, &volume) != 0) return;
+    wal_node_status(w, &s);
+    if (s.snapshot_running) return; /* Its unfinished files would count twice. */
+    uint64_t free_bytes = (uint64_t)volume.f_bavail * volume.f_frsize;
+    uint64_t obsolete_bytes = wal_released(w->log) - MIN(wal_oldest(w->log), wal_released(w->log));
+    uint64_t snapshot_bytes = s.snapshot_last_bytes > 0
+                                  ? s.snapshot_last_bytes
+                                  : MIN(wal_position(w->log), store_used_bytes(w->store));
+    uint64_t needed_bytes = w->settings.reserve_bytes + w->settings.segment_bytes + snapshot_bytes;
+
+    if (free_bytes + obsolete_bytes < needed_bytes)
+        d->report(d, FINDING_WARN, NULL,
+                  "disk nearly full: persistence.dir has %" PRIu64 " MiB free, but its reserve, "
+                  "the next segment and the next snapshot need about %" PRIu64
+                  " MiB. Free some space, or enlarge the volume",
+                  free_bytes >> 20, (needed_bytes >> 20) + 1);
+    else if (volume.f_files > 0 && volume.f_favail < SPARE_INODES + s.n_groups)
+        d->report(d, FINDING_WARN, NULL,
+                  "disk nearly full: persistence.dir has only %" PRIu64
+                  " free inodes. Delete other files on its volume",
+                  (uint64_t)volume.f_favail);
+}
+
 const struct doctor_check wal_checks[] = {
+    {"data_files", .run = check_data_files, .uses_disk = true},
+    {"disk_nearly_full", .run = check_disk_space, .uses_disk = true},
     {"disk_slow", .run = check_sync_time},
     {"snapshot_failing", .run = check_snapshots},
     {0},

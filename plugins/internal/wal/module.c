@@ -218,6 +218,7 @@ static void flush_wal(struct shutdown *s)
         s->phase_failed = rc != 0;
     }
     rc = wal_node_flush(wal_node, FLUSH_MS, &error);
+    if (rc == 0) rc = wal_node_check_files(wal_node, &error);
     if (rc == 0) shutdown_set_outcome(s, "all writes are on disk");
     else shutdown_set_outcome(s, "failed: %s", error.text);
     s->phase_failed |= rc != 0;
@@ -274,6 +275,7 @@ static void wal_module_close(struct server *server)
 {
     disk_monitor_stop(server);
     recovery_close(server);
+    snapshot_found_free(&wal_plugin_of(server)->checked_snapshot.found);
     if (server->wal_node != NULL) wal_node_close(server->wal_node);
     server->wal_node = NULL;
 }

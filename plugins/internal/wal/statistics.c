@@ -93,7 +93,10 @@ static void redis_stats(struct statistics_reader *f, const struct wal_node_statu
 
 static void report_disk_fault(struct statistics_reader *f, const struct wal_node_status *s)
 {
-    static const char *const states[] = {"ok", "full", "stalled"};
+    static const char *const states[] = {"ok", "full", "stalled", "lost"};
+    static const enum health_problem problems[] = {[DISK_FAULT_FULL] = PROBLEM_DISK_FULL,
+                                                   [DISK_FAULT_STALLED] = PROBLEM_DISK_STALLED,
+                                                   [DISK_FAULT_LOST] = PROBLEM_WAL_LOST};
     bool is_stalled = s->disk_fault == DISK_FAULT_STALLED;
 
     statistics_line(f, "disk_state:%s", states[s->disk_fault]);
@@ -110,7 +113,7 @@ static void report_disk_fault(struct statistics_reader *f, const struct wal_node
               COUNTER("loomcache_disk_stalls_total",
                       "Times that the disk of the data directory has stalled."));
     if (s->disk_fault != DISK_FAULT_NONE)
-        statistics_problem(f, is_stalled ? PROBLEM_DISK_STALLED : PROBLEM_DISK_FULL, "%s",
+        statistics_problem(f, problems[s->disk_fault], "%s",
                            *s->refusal ? s->refusal : "writes are refused: the disk is full");
 }
 

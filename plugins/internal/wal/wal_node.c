@@ -168,6 +168,12 @@ void wal_node_status(const struct wal_node *w, struct wal_node_status *ret)
     if (ret->disk_fault == DISK_FAULT_STALLED)
         snprintf(ret->refusal, sizeof ret->refusal, WAL_NODE_STALLED, w->dir);
     if (ret->phase != WAL_NODE_READY) return;
+    if (ret->disk_fault == DISK_FAULT_LOST) {
+        struct error why = {0};
+
+        wal_refusal(w->log, &why);
+        snprintf(ret->refusal, sizeof ret->refusal, "%.255s", why.text);
+    }
     ret->in_flight_bytes = wal_position(w->log) - wal_durable_position(w->log);
     ret->accepts_writes = ret->disk_fault == DISK_FAULT_NONE;
 }
@@ -182,7 +188,14 @@ bool wal_node_watch_disk(struct wal_node *w, uint64_t now_ms, uint32_t timeout_m
 
 void wal_node_probe_disk(struct wal_node *w)
 {
-    if (wal_node_ready(w)) wal_probe_soon(w->log);
+    if (wal_node_ready(w)) wal_probe_soon(w->log, LOAD_RELAXED(w->recovery_from));
+}
+
+int wal_node_check_files(struct wal_node *w, struct error *error)
+{
+    if (wal_check_files(w->log, LOAD_RELAXED(w->recovery_from)) == WAL_LOST_NOTHING) return 0;
+    wal_refusal(w->log, error);
+    return error->code;
 }
 
 void wal_node_group_status(const struct wal_node *w, uint32_t group,

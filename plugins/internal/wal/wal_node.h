@@ -72,8 +72,9 @@ enum wal_node_phase {
     WAL_NODE_CLOSED
 };
 
-/* The state of the disk of a data directory. The values are part of the peer protocol. */
-enum disk_fault { DISK_FAULT_NONE, DISK_FAULT_FULL, DISK_FAULT_STALLED };
+/* The state of the disk of a data directory, or a loss of its WAL (wal.h). The values are part of
+ * the peer protocol. */
+enum disk_fault { DISK_FAULT_NONE, DISK_FAULT_FULL, DISK_FAULT_STALLED, DISK_FAULT_LOST };
 
 /* wal_node_status is a copy of the node's statistics for INFO, health checks and metrics. */
 struct wal_node_status {
@@ -147,6 +148,8 @@ void wal_node_status(const struct wal_node *wal_node, struct wal_node_status *re
  * the disk. */
 bool wal_node_watch_disk(struct wal_node *wal_node, uint64_t now_ms, uint32_t timeout_ms);
 void wal_node_probe_disk(struct wal_node *wal_node);
+/* wal_node_check_files() fails if a recovery would not find the WAL. It waits for the disk. */
+int wal_node_check_files(struct wal_node *wal_node, struct error *error);
 /* wal_node_disk_fault() returns the state of this node's disk. Any thread may call it. */
 enum disk_fault wal_node_disk_fault(const struct wal_node *wal_node);
 /* wal_node_sync_soon() requests an fsync of the current contents of the WAL, regardless of the sync

@@ -40,13 +40,21 @@ struct lending { /* The progress of a dump that has the store's checkpoint (dump
     uint64_t unhindered_ms; /* The last tick at which writes did not wait. */
 };
 
+struct checked_snapshot { /* The newest snapshot as the doctor first saw it (health_checks.c). */
+    uint64_t sequence, stamp;
+    struct snapshot_found found; /* found.memory is NULL if there is none. */
+};
+
 struct wal_plugin { /* This is the state of the wal plugin. */
     struct recovery recovery;
     struct disk_monitor disk_monitor;
     struct backups backups;
     struct lending lending;
-    int64_t saved_skew_s; /* The skew that the file `clock` had at the start. */
-    uint32_t sync;        /* Atomic copy of the setting persistence.sync. */
+    struct checked_snapshot checked_snapshot;
+    uint64_t scrub_position, next_scrub_ms; /* The progress of the doctor's reading of the WAL. */
+    uint32_t seen_state_files; /* A bit for each enum state_file that the doctor has seen. */
+    int64_t saved_skew_s;      /* The skew that the file `clock` had at the start. */
+    uint32_t sync;             /* Atomic copy of the setting persistence.sync. */
 };
 
 extern const struct module wal_module;

@@ -16,6 +16,7 @@ pytestmark = [pytest.mark.xdist_group("browser"), pytest.mark.slow]
 # Each page has an element and a text that it shows only when its data has arrived.
 PAGES = {
     "overview": ("[data-card=doctor] li", ""),
+    "history": ("[data-card=history] td", "the node started"),
     "cluster": ("[data-card=groups] td", "Membership"),
     "eviction": ("[data-card=policies] td", "sieve"),
     "keys/hot": ("[data-card=hot] td", HOTTEST),
@@ -367,7 +368,7 @@ def test_restricted_users(scene):
     browser.go("eviction")
     browser.see("[data-card=policies] td", "sieve")
     assert not browser.texts("[data-policy]")
-    for page in "keys/hot", "keys/browser", "plugins/settings", "slowlog", "clients":
+    for page in "keys/hot", "keys/browser", "plugins/settings", "history", "slowlog", "clients":
         browser.go(page)
         browser.see("[data-state=figures_only]", "console.allow_open")
 

@@ -19,7 +19,8 @@ from kit.until import until
 from kit.wire import command
 
 FIGURES = "overview", "doctor", "policies", "plugins"
-SENSITIVE = [("GET", "keys", {}), ("GET", "key", {"key": "k"}), ("GET", "top", {}), ("GET", "slowlog", {}),
+SENSITIVE = [("GET", "history", {}),
+             ("GET", "keys", {}), ("GET", "key", {"key": "k"}), ("GET", "top", {}), ("GET", "slowlog", {}),
              ("GET", "clients", {}), ("GET", "settings", {}), ("GET", "plugin", {"name": "sieve"}),
              ("POST", "policy", {"name": "lru"}), ("POST", "kill", {"id": 1}),
              ("POST", "delete", {"key": "k"}), ("POST", "ttl", {"key": "k", "ttl_ms": 1}),

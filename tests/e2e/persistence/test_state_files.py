@@ -89,6 +89,17 @@ def test_the_files_of_a_standalone_node(scene):
     assert durable.start().wire().ask("GET", "k") == b"v"
 
 
+@covers("history")
+def test_a_damaged_history_is_begun_again(scene):
+    durable = Durable(scene)
+    durable.start().stop()
+    path = durable.directory / "history"
+    assert message_for(path) in damage_tool(path.parent, path.name)
+    path.write_bytes(path.read_bytes()[:-20])
+    tool("wal", "verify", path.parent)
+    assert_repairs(durable.start(), path, "begins a new history")
+
+
 def test_a_fifo_does_not_hang_the_start(scene):
     durable = Durable(scene)
     durable.start().stop()

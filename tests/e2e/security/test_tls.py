@@ -382,11 +382,11 @@ def test_reload(scene):
 
 def test_expiry_is_a_metric_and_a_warning(scene):
     ca = Authority(scene)
-    node = ca.node(ca.issue(days=31), server__enable_protected_configs="local")
+    node = ca.node(ca.issue(days=31, from_days=-365), server__enable_protected_configs="local")
     assert "expires" not in node.log() + node.http("/health")[1]
     with node.wire() as wire:
         for days, words in (29, "within 30 days"), (6, "within 7 days"):
-            new = ca.issue(days=days)
+            new = ca.issue(days=days, from_days=-365)
             assert wire.ask("CONFIG", "SET", "tls-cert-file", new.crt, "tls-key-file", new.key) == "OK"
             left_s = node.metrics()['loomcache_tls_expiry_timestamp_seconds{file="cert_file"}'] - time.time()
             assert abs(left_s - days * 86400) < 600

@@ -2,9 +2,13 @@
 #include "tools/loomctl/commands.h"
 
 #include <string.h>
+#include <unistd.h>
 
 #include "tools/loomctl/cli/print.h"
 #include "tools/loomctl/transfer/target.h"
+
+#define CHECK_ATTEMPTS 50u
+#define CHECK_PAUSE_MS 200u
 
 json_t *doctor_finding_json(const redisReply *finding)
 {
@@ -95,11 +99,33 @@ static bool report_unfinished_import(struct link *link, bool json)
     return true;
 }
 
+static bool has_running_check(const redisReply *list)
+{
+    for (size_t i = 0; i < list->elements; i++)
+        if (slice_is(link_text(list->element[i], "check"), "restart_unchecked") &&
+            slice_is(link_text(list->element[i], "level"), "note"))
+            return true;
+    return false;
+}
+
+/* A node checks a changed file in the background, so that it delays no client. */
+static int ask_until_checked(struct link *link, redisReply **ret, struct error *error)
+{
+    for (unsigned n = 1;; n++) {
+        int rc = link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("LOOM.DOCTOR"), ret, error);
+
+        if (rc != 0 || n == CHECK_ATTEMPTS || !has_running_check(*ret)) return rc;
+        freeReplyObject(*ret);
+        *ret = NULL;
+        usleep(CHECK_PAUSE_MS * 1000);
+    }
+}
+
 int doctor_run(struct link *link, const struct ctl_args *args, struct error *error)
 {
     redisReply *list = NULL;
     size_t n_bad = 0, n_warnings = 0;
-    int rc = link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("LOOM.DOCTOR"), &list, error);
+    int rc = ask_until_checked(link, &list, error);
 
     for (size_t i = 0; rc == 0 && i < list->elements; i++) {
         n_bad += slice_is(link_text(list->element[i], "level"), "bad");

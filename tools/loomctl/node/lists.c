@@ -1,4 +1,4 @@
-/* This file prints the tables of plugins, settings, slow commands and clients. */
+/* This file prints the tables of plugins, settings, events, slow commands and clients. */
 #include "tools/loomctl/commands.h"
 
 #include <string.h>
@@ -74,6 +74,31 @@ int list_config(struct link *link, const struct ctl_args *args, struct error *er
             error, LOOM_E_INVALID,
             "%s: no setting matches %.100s. List all settings with: loomctl config get '*'",
             link->where, args->words[0]);
+    rc = text_table_end(&table, rc, args->json);
+    freeReplyObject(list);
+    return rc;
+}
+
+/* --- history ---------------------------------------------------------------------------------- */
+
+int list_history(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    static const struct text_table_column columns[] = {{"time", COLUMN_TIME, NULL},
+                                                       {"level", COLUMN_TEXT, NULL},
+                                                       {"kind", COLUMN_TEXT, NULL},
+                                                       {"nodes", COLUMN_WORDS, NULL},
+                                                       {"text", COLUMN_TEXT, NULL}};
+    struct text_table table = TEXT_TABLE_OF(columns);
+    redisReply *list = NULL;
+    int rc = link_ask_for(link, REDIS_REPLY_ARRAY,
+                          WORDS("LOOM.HISTORY", args->local ? "LOCAL" : NULL), &list, error);
+    size_t limit = args->limit != 0 ? args->limit : 50;
+
+    for (size_t i = rc != 0                  ? 0
+                    : list->elements < limit ? list->elements
+                                             : limit;
+         rc == 0 && i-- > 0;)
+        rc = text_table_add_map(&table, list->element[i], error);
     rc = text_table_end(&table, rc, args->json);
     freeReplyObject(list);
     return rc;

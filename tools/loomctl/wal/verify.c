@@ -250,6 +250,8 @@ static void verify_state_files(struct file_check *verify)
     struct error why;
 
     for (enum state_file file = 0; file < STATE_FILE_COUNT; file++) {
+        /* A running node or a power failure can leave it half written, which harms no data. */
+        if (file == STATE_FILE_HISTORY) continue;
         struct text body;
         int rc = state_file_read(verify->disk, verify->dir, file, &body, &why);
         bool is_needed = file == STATE_FILE_NODE && verify->wal_end_position != 0;

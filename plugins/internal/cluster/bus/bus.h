@@ -20,6 +20,12 @@
  * The delay between attempts starts at 50 ms and doubles up to 2 s (500 ms for a member), with
  * jitter.
  *
+ * An established connection hides a renewed certificate, a DNS record or a firewall that would
+ * prevent the next one. So the bus opens a trial connection to each connected member once a minute,
+ * and when its certificates change. It sends its hello on LINK_CHANNEL_TRIAL. The peer authorizes
+ * it as usual, confirms that with a second hello on that channel, and passes nothing to the
+ * cluster.
+ *
  * A connection is closed if it receives nothing for silence_ms, after any pause that the peer has
  * announced. Commands wait for replies on it, and TCP takes much longer to detect packet loss. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_BUS_BUS_H
@@ -28,6 +34,8 @@
 #include "core/server/server.h"
 #include "plugins/internal/cluster/node/cluster.h"
 #include "plugins/internal/wal/write/submit_queue.h"
+
+#define BUS_WHY_BYTES 200
 
 /* The functions that the bus calls. bus_calls_cluster holds the functions of cluster.h, and tests
  * supply their own. */
@@ -99,6 +107,12 @@ int bus_discovered(struct bus *bus, const struct cluster_target *all, size_t n);
  * attempt. It returns 0 if the bus is not running. [any-thread] */
 uint32_t bus_transfer(struct bus *bus);
 const struct bus_stats *bus_stats(const struct bus *bus);
+
+struct bus_trials {
+    uint32_t n_failing; /* The number of connected members whose last two trials have failed. */
+    char name[CLUSTER_NAME_BYTES], why[BUS_WHY_BYTES]; /* One of them, and its error. */
+};
+void bus_trials(struct bus *bus, struct bus_trials *ret); /* [any-thread] */
 
 /* bus_stop() makes the bus thread flush the queued messages as far as possible, close all
  * connections and exit. It returns immediately. bus_ended() returns true once the thread has

@@ -96,7 +96,7 @@ void bus_conn_close(struct bus_conn *conn, const char *why)
     else if (why != NULL) /* A close after a valid hello can also be such a duplicate. */
         bus_log(bus, conn->hello != NULL ? LOOM_LOG_INFO : LOOM_LOG_WARN,
                 "peer handshake failed: %s: %s", name, why);
-    if (conn->dial != NULL) bus_dial_closed(conn->dial, conn, linked ? conn->since_ms : 0);
+    if (conn->dial != NULL) bus_dial_closed(conn->dial, conn, linked ? conn->since_ms : 0, why);
     conn->dial = NULL;
     uv_close((uv_handle_t *)&conn->tcp, on_closed);
 }
@@ -179,6 +179,22 @@ static int validate_proof(struct bus_conn *conn, uint8_t kind, struct loom_slice
     return rc;
 }
 
+static void put_hello(struct bus_conn *conn, uint16_t channel);
+
+static bool is_trial(const struct bus_conn *conn)
+{
+    return conn->dial != NULL && conn->dial->is_trial;
+}
+
+/* take_trial_hello() handles an authorized hello of a trial connection, on either side. */
+static int take_trial_hello(struct bus_conn *conn, uint16_t channel, struct error *error)
+{
+    if (channel != LINK_CHANNEL_TRIAL) return 0; /* The confirmation follows. */
+    if (conn->dial == NULL) put_hello(conn, LINK_CHANNEL_TRIAL);
+    error->text[0] = '\0'; /* An empty message closes the connection without a log line. */
+    return LOOM_E_BUSY;
+}
+
 static int on_message(void *arg, uint8_t kind, uint16_t channel, struct loom_slice payload,
                       struct error *error)
 {
@@ -196,6 +212,8 @@ static int on_message(void *arg, uint8_t kind, uint16_t channel, struct loom_sli
     if (kind != LINK_HELLO)
         return error_set(error, LOOM_E_CORRUPT, "invalid first message: expected a hello");
     if (conn->tls != NULL && bus_tls_authorize(conn, payload, error) != 0) return error->code;
+    if (is_trial(conn) || channel == LINK_CHANNEL_TRIAL)
+        return take_trial_hello(conn, channel, error);
     if (conn->dial != NULL && bus->calls->answered != NULL)
         bus->calls->answered(bus->cluster, &conn->dial->target, payload);
     if (conn->unauthenticated && bus->settings.has_secret)
@@ -280,7 +298,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
     }
     conn->last_read_ms = conn->bus->now_ms;
     if (take_bytes(conn, slice_of(buffer->base, (size_t)n), &error) == 0) return;
-    if (error.text[0] != '\0') note_refusal(conn, &error);
+    if (error.text[0] != '\0' && !is_trial(conn)) note_refusal(conn, &error);
     bus_conn_close(conn, error.text[0] != '\0' ? error.text : NULL);
 }
 
@@ -421,13 +439,10 @@ static void set_options(struct bus_conn *conn)
         setsockopt(fd, options[i].level, options[i].name, &options[i].value, sizeof(int));
 }
 
-static void send_hello(struct bus_conn *conn)
+static void put_hello(struct bus_conn *conn, uint16_t channel)
 {
     struct bus *bus = conn->bus;
     char hello[BUS_HELLO_BYTES];
-
-    if (conn->hello_sent || conn->state == BUS_CLOSING) return;
-    conn->hello_sent = true;
     struct bus_write *write = write_get(bus);
 
     if (write == NULL) {
@@ -439,9 +454,16 @@ static void send_hello(struct bus_conn *conn)
         slice_of(hello, bus->calls->hello(bus->cluster, conn->nonce, hello, sizeof hello));
 
     link_out_open(bus->hello_queue);
-    link_put(bus->hello_queue, LINK_HELLO, LINK_CHANNEL_CONTROL, &part, 1);
+    link_put(bus->hello_queue, LINK_HELLO, channel, &part, 1);
     put_frames(conn, write, link_take(bus->hello_queue, write->at, BUS_WRITE_BYTES));
     link_out_close(bus->hello_queue);
+}
+
+static void send_hello(struct bus_conn *conn)
+{
+    if (conn->hello_sent || conn->state == BUS_CLOSING) return;
+    conn->hello_sent = true;
+    put_hello(conn, is_trial(conn) ? LINK_CHANNEL_TRIAL : LINK_CHANNEL_CONTROL);
 }
 
 void bus_conn_start_handshake(struct bus_conn *conn)

@@ -14,6 +14,9 @@
 #define CONNECT_MS 2000
 #define YIELD_MS 500   /* Delay that lets the other side reconnect first. */
 #define STABLE_MS 2000 /* If a connection lasted this long, its loss resets the backoff. */
+#define TRIAL_MS 60000
+#define TRIAL_AGAIN_MS 1000 /* One failed trial is no finding, so a second follows soon. */
+#define TRIAL_FAILING_MS 5000
 
 /* ---- attempts -------------------------------------------------------------------------------- */
 
@@ -32,6 +35,16 @@ static void schedule_retry(struct bus_dial *dial)
     dial->backoff_ms = ms * 2;
 }
 
+/* end_trial() receives the error of a trial, or NULL. */
+static void end_trial(struct bus_dial *dial, const char *why)
+{
+    dial->n_failed_trials = why != NULL ? dial->n_failed_trials + 1 : 0;
+    dial->next_ms = dial->bus->now_ms + (why == NULL                  ? TRIAL_MS
+                                         : dial->n_failed_trials == 1 ? TRIAL_AGAIN_MS
+                                                                      : TRIAL_FAILING_MS);
+    if (why != NULL) snprintf(dial->trial_error, sizeof dial->trial_error, "%.199s", why);
+}
+
 /* abort_attempt() closes the connections of the current attempt that are not established yet. */
 static void abort_attempt(struct bus_dial *dial)
 {
@@ -48,6 +61,10 @@ static void abort_attempt(struct bus_dial *dial)
 static void failed(struct bus_dial *dial, const char *why)
 {
     abort_attempt(dial);
+    if (dial->is_trial) {
+        end_trial(dial, why);
+        return;
+    }
     bus_log(dial->bus, dial->target.wanted ? LOOM_LOG_WARN : LOOM_LOG_INFO,
             "cannot connect to peer %s at %s port %u: %s", dial->target.name, dial->target.host,
             dial->target.port, why);
@@ -147,7 +164,7 @@ static void begin(struct bus_dial *dial)
     char port[8];
     int rc;
 
-    METRIC_ADD(dial->bus->stats.connect_attempts, 1);
+    METRIC_ADD(dial->bus->stats.connect_attempts, !dial->is_trial);
     snprintf(port, sizeof port, "%u", dial->target.port);
     dial->resolve.data = dial;
     rc = uv_getaddrinfo(&dial->bus->uv, &dial->resolve, on_resolved, dial->target.host, port,
@@ -156,11 +173,16 @@ static void begin(struct bus_dial *dial)
     else failed(dial, uv_strerror(rc));
 }
 
-void bus_dial_closed(struct bus_dial *dial, struct bus_conn *conn, uint64_t linked_ms)
+void bus_dial_closed(struct bus_dial *dial, struct bus_conn *conn, uint64_t linked_ms,
+                     const char *why)
 {
     if (dial->conn != conn) return;
     dial->conn = NULL;
-    dial->without_tls = conn->tls != NULL && linked_ms == 0;
+    dial->without_tls = conn->tls != NULL && linked_ms == 0 && (why != NULL || !dial->is_trial);
+    if (dial->is_trial) {
+        end_trial(dial, why);
+        return;
+    }
     if (linked_ms > 0 && dial->bus->now_ms - linked_ms >= STABLE_MS)
         dial->backoff_ms = BACKOFF_MIN_MS;
     schedule_retry(dial);
@@ -173,18 +195,20 @@ static bool same(const struct cluster_target *a, const struct cluster_target *b)
     return a->port == b->port && strcmp(a->host, b->host) == 0 && strcmp(a->name, b->name) == 0;
 }
 
-static void add_target(struct bus *bus, const struct cluster_target *target)
+static void add_target(struct bus *bus, const struct cluster_target *target, bool is_trial)
 {
     struct bus_dial *dial = bus->dials;
 
-    while (dial != NULL && !same(&dial->target, target)) dial = dial->next;
-    /* The limit is doubled, because attempts for former targets may still be in progress. */
-    if (dial == NULL && bus->n_dials < 2 * BUS_DIALS_MAX) {
+    while (dial != NULL && (dial->is_trial != is_trial || !same(&dial->target, target)))
+        dial = dial->next;
+    /* The limit includes the trials, and the attempts for former targets that are in progress. */
+    if (dial == NULL && bus->n_dials < 3 * BUS_DIALS_MAX) {
         dial = mem_zalloc(MEM_LOG, sizeof *dial);
         if (dial == NULL) return;
         dial->bus = bus;
         dial->backoff_ms = BACKOFF_MIN_MS;
-        dial->next_ms = bus->now_ms;
+        dial->next_ms = bus->now_ms + (is_trial ? TRIAL_MS : 0);
+        dial->is_trial = is_trial;
         dial->next = bus->dials;
         bus->dials = dial;
         bus->n_dials++;
@@ -195,7 +219,35 @@ static void add_target(struct bus *bus, const struct cluster_target *target)
     if (target->dials && dial->target.linked && !target->linked)
         dial->next_ms = bus->now_ms + YIELD_MS;
     dial->target = *target;
+    dial->target.linked &= !is_trial;
     dial->listed = true;
+}
+
+static void publish_trials(struct bus *bus)
+{
+    struct bus_trials trials = {0};
+
+    for (const struct bus_dial *dial = bus->dials; dial != NULL; dial = dial->next) {
+        if (!dial->listed || dial->n_failed_trials < 2 || trials.n_failing++ > 0) continue;
+        memcpy(trials.name, dial->target.name, sizeof trials.name);
+        memcpy(trials.why, dial->trial_error, sizeof trials.why);
+    }
+    pthread_mutex_lock(&bus->lock);
+    bus->trials = trials;
+    pthread_mutex_unlock(&bus->lock);
+}
+
+void bus_trials(struct bus *bus, struct bus_trials *ret)
+{
+    pthread_mutex_lock(&bus->lock);
+    *ret = bus->trials;
+    pthread_mutex_unlock(&bus->lock);
+}
+
+void bus_dial_try_soon(struct bus *bus)
+{
+    for (struct bus_dial *dial = bus->dials; dial != NULL; dial = dial->next)
+        if (dial->is_trial) dial->next_ms = bus->now_ms;
 }
 
 static void refresh_targets(struct bus *bus)
@@ -203,7 +255,11 @@ static void refresh_targets(struct bus *bus)
     size_t n = bus->calls->targets(bus->cluster, bus->targets, BUS_DIALS_MAX);
 
     for (struct bus_dial *dial = bus->dials; dial != NULL; dial = dial->next) dial->listed = false;
-    for (size_t i = 0; i < n; i++) add_target(bus, &bus->targets[i]);
+    for (const struct cluster_target *t = bus->targets; t < bus->targets + n; t++) {
+        add_target(bus, t, false);
+        if (t->linked && t->wanted) add_target(bus, t, true);
+    }
+    publish_trials(bus);
     for (struct bus_dial **at = &bus->dials, *dial; (dial = *at) != NULL;) {
         if (dial->listed || !idle(dial)) {
             at = &dial->next;

@@ -87,8 +87,11 @@ struct bus_dial {
     uint32_t n_addresses, n_tried, n_connecting;
     /* Time to try the next address, and deadline of the current attempt. */
     uint64_t next_address_ms, until_ms;
-    struct bus_conn *conn; /* The connection that succeeded, or NULL. */
-    char why[200];         /* The latest error of the current attempt. */
+    struct bus_conn *conn;    /* The connection that succeeded, or NULL. */
+    char why[BUS_WHY_BYTES];  /* The latest error of the current attempt. */
+    bool is_trial;            /* True if the attempts only try whether a connection is possible. */
+    uint32_t n_failed_trials; /* The number of failures since the last success. */
+    char trial_error[BUS_WHY_BYTES];
 };
 
 struct bus {
@@ -130,7 +133,8 @@ struct bus {
     struct bus_write *writes; /* Free list of write buffers. */
     uint32_t n_writes;
 
-    pthread_mutex_t lock; /* Protects `discovered` and `n_discovered`. */
+    pthread_mutex_t lock; /* Protects the next three members. */
+    struct bus_trials trials;
     /* Discovered peers not yet passed to the cluster, or NULL. */
     struct cluster_target *discovered;
     size_t n_discovered;
@@ -185,7 +189,7 @@ int bus_tls_handshake(struct bus_conn *conn, struct error *error);
  * belongs to that node. */
 int bus_tls_authorize(struct bus_conn *conn, struct loom_slice hello, struct error *error);
 /* bus_tls_review() closes the connections that the current settings or the revocation list no
- * longer allow. */
+ * longer allow. It starts the trial connections after a reload of the certificates. */
 void bus_tls_review(struct bus *bus);
 
 /* ---- bus_dial.c ------------------------------------------------------------------------------ */
@@ -194,9 +198,11 @@ void bus_tls_review(struct bus *bus);
  * called again. */
 uint64_t bus_dial_tick(struct bus *bus);
 /* bus_dial_closed() is called when an outgoing connection closes. `linked_ms` is the time when its
- * handshake completed, or 0 if it never did. */
-void bus_dial_closed(struct bus_dial *dial, struct bus_conn *conn, uint64_t linked_ms);
-void bus_dial_stop(struct bus *bus); /* Aborts all connection attempts. */
-void bus_dial_free(struct bus *bus); /* Call it after the event loop has ended. */
+ * handshake completed, or 0 if it never did. `why` is NULL after a successful trial. */
+void bus_dial_closed(struct bus_dial *dial, struct bus_conn *conn, uint64_t linked_ms,
+                     const char *why);
+void bus_dial_try_soon(struct bus *bus); /* Makes all trial connections due. */
+void bus_dial_stop(struct bus *bus);     /* Aborts all connection attempts. */
+void bus_dial_free(struct bus *bus);     /* Call it after the event loop has ended. */
 
 #endif

@@ -158,6 +158,8 @@ void bus_tls_review(struct bus *bus)
     for (struct bus_conn *conn = LIST_FIRST(&bus->conns); conn != NULL;
          conn = LIST_NEXT(conn, link)) {
         if (conn->state == BUS_CLOSING || !conn->hello_sent) continue;
+        uint32_t seen = conn->seen;
+
         if (conn->tls == NULL && mode == TLS_ON) {
             bus_conn_close(conn,
                            "the connection does not use TLS, but tls.peers was changed to on");
@@ -167,5 +169,6 @@ void bus_tls_review(struct bus *bus)
             refuse_peer(conn, "certificate revoked", &error);
             bus_conn_close(conn, error.text);
         }
+        if (seen != 0 && seen != conn->seen) bus_dial_try_soon(bus);
     }
 }

@@ -82,6 +82,7 @@ static const char *state_of(const struct cluster_node *node)
     if (node->joining) return "joining";
     if (node->disk_fault == DISK_FAULT_FULL) return "disk full";
     if (node->disk_fault == DISK_FAULT_STALLED) return "disk stalled";
+    if (node->disk_fault == DISK_FAULT_LOST) return "WAL lost";
     if (node->self) return "this node";
     if (!node->linked) return "unreachable";
     return node->phi >= SUSPECT_PHI ? "suspected" : "up";

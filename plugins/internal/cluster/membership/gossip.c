@@ -200,7 +200,7 @@ static void learn_faults(struct peer *peer, struct loom_slice field)
     struct unpack u = unpack_of(field);
     uint8_t disk_fault = unpack_u8(&u);
 
-    if (disk_fault > DISK_FAULT_STALLED) return;
+    if (disk_fault > DISK_FAULT_LOST) return;
     STORE_RELAXED(peer->disk_fault, disk_fault);
 }
 

@@ -58,7 +58,9 @@ static void notify_members_changed(const struct cluster *c)
     int n = 0;
 
     for (uint32_t i = 0; i < m->n; i++) {
-        if (n == 0) n = sprintf(description, "%u members in epoch %" PRIu64, m->n, m->epoch);
+        if (n == 0)
+            n = sprintf(description, "%u member%s in epoch %" PRIu64, m->n, m->n == 1 ? "" : "s",
+                        m->epoch);
         n += sprintf(description + n, "; %.64s (%016" PRIx64 ") at %.100s %s", m->all[i].name,
                      m->all[i].id, m->all[i].peer, states[m->all[i].state]);
         if (n < (int)sizeof description / 2 - 8 && i + 1 < m->n) continue;

@@ -46,12 +46,13 @@
 #define LINK_CHANNEL_READS 1u       /* Leadership checks for reads (ReadIndex). */
 #define LINK_CHANNEL_LARGE_REPLY 2u /* Large replies to forwarded commands. */
 #define LINK_CHANNEL_BROADCAST 3u   /* Broadcasts. Add the enum broadcast_topic. */
+#define LINK_CHANNEL_TRIAL 15u      /* The hello of a trial connection (bus.h). */
 #define LINK_CHANNEL_GROUP 16u      /* Raft messages. Add the group index. */
 #define LINK_CHANNEL_FORWARD 300u   /* Forwarded commands. Add the group index. */
 #define LINK_CHANNEL_REPLY 600u     /* Replies to forwarded commands. Add the group index. */
 #define LINK_CHANNEL_BULK 900u      /* Snapshots. They are sent only when nothing else is queued. */
 
-LOOM_STATIC_ASSERT(LINK_CHANNEL_BROADCAST + BROADCAST_TOPICS <= LINK_CHANNEL_GROUP,
+LOOM_STATIC_ASSERT(LINK_CHANNEL_BROADCAST + BROADCAST_TOPICS <= LINK_CHANNEL_TRIAL,
                    "no channel is left for the topic: add a subtype to another topic instead");
 
 /* ---- sending --------------------------------------------------------------------------------- */

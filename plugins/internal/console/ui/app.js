@@ -11,6 +11,7 @@ import { brand, loginView } from "./login.js";
 import clients from "./page_clients.js";
 import cluster from "./page_cluster.js";
 import eviction from "./page_eviction.js";
+import history from "./page_history.js";
 import keys from "./page_keys.js";
 import overview from "./page_overview.js";
 import plugins from "./page_plugins.js";
@@ -19,7 +20,7 @@ import { link, route } from "./route.js";
 import { connection, forgetAll, redraw, setPaused, start, useSession } from "./store.js";
 
 const PAGES = new Map(
-  Object.entries({ overview, cluster, eviction, keys, plugins, slowlog, clients }));
+  Object.entries({ overview, history, cluster, eviction, keys, plugins, slowlog, clients }));
 const UNKNOWN_PAGE = {
   title: "Page not found",
   subtitle: () => "",

@@ -7,6 +7,7 @@ const RING = circle(12, 12, 9);
 
 const PATHS = {
   overview: "M4 4h6v8H4zM14 4h6v4h-6zM14 12h6v8h-6zM4 16h6v4H4z",
+  history: "M4 12a8 8 0 1 0 2.5-5.8L4 8.5M4 4v4.5h4.5M12 8v4.5l3 1.5",
   cluster: `${circle(12, 5.5, 2.5)}${circle(5, 18, 2.5)}${circle(19, 18, 2.5)}`
     + "M10.7 7.8l-4.4 7.9M13.3 7.8l4.4 7.9M7.5 18h9",
   eviction: "M4 4v16h16M8 15c2-6 5-8 12-8.5",

@@ -1,6 +1,8 @@
 /* This file implements the watched disk (see disk_watch.h). */
 #include "plugins/internal/wal/files/disk_watch.h"
 
+#include <errno.h>
+
 static struct disk *inner_of(struct disk *disk) { return ((struct disk_watch *)disk)->inner; }
 
 /* slot_take() returns the slot of a call that begins, or NULL if all slots are in use. */
@@ -139,6 +141,14 @@ static uint64_t watched_identity(struct disk *disk, int fd)
     return disk_identity(inner_of(disk), fd);
 }
 
+static int64_t watched_size_at(struct disk *disk, const char *path, int fd)
+{
+    if (inner_of(disk)->ops->size_at == NULL) return -ENOSYS;
+    uint64_t *slot = slot_take(disk);
+
+    return slot_release(slot, inner_of(disk)->ops->size_at(inner_of(disk), path, fd));
+}
+
 static const struct disk_ops watched_ops = {
     .open = watched_open,
     .read = watched_read,
@@ -156,6 +166,7 @@ static const struct disk_ops watched_ops = {
     .close = watched_close,
     .start = watched_start,
     .identity = watched_identity,
+    .size_at = watched_size_at,
 };
 
 void disk_watch_init(struct disk_watch *watch, struct disk *inner)

@@ -7,6 +7,8 @@
 
 static bool no_space(int rc) { return rc == -ENOSPC || rc == -EDQUOT; }
 static bool no_descriptor(int rc) { return rc == -EMFILE || rc == -ENFILE; }
+/* An exit would lose the keys in memory, which may be the only copy if the directory is gone. */
+static bool no_path(int rc) { return rc == -ENOENT || rc == -ENOTDIR || rc == -EACCES; }
 
 /* set_short() records why the file cannot be prepared for now, and returns LOOM_E_NOSPACE. */
 static int set_short(struct prepare *prepare, const struct error *why, struct error *error)
@@ -21,12 +23,15 @@ static int set_short(struct prepare *prepare, const struct error *why, struct er
 
 static int prepare_failed(struct prepare *prepare, int rc, struct error *error)
 {
-    if (!no_space(rc) && !no_descriptor(rc))
-        return error_set(error, LOOM_E_IO,
-                         "cannot preallocate WAL segment %s/" SEGMENT_PREPARED ": %s", prepare->dir,
-                         strerror(-rc));
     struct error why;
 
+    if (!no_space(rc) && !no_descriptor(rc)) {
+        error_set(&why, no_path(rc) ? LOOM_E_NOSPACE : LOOM_E_IO,
+                  "cannot preallocate WAL segment %s/" SEGMENT_PREPARED ": %s", prepare->dir,
+                  strerror(-rc));
+        if (no_path(rc)) return set_short(prepare, &why, error);
+        return error_set(error, LOOM_E_IO, "%s", why.text);
+    }
     error_set(&why, LOOM_E_NOSPACE,
               no_space(rc) ? "not enough disk space for the next WAL segment in %s: %s. Free some "
                              "space, or move persistence.dir to a larger disk"
@@ -200,6 +205,7 @@ static int rename_to_segment(struct prepare *prepare, struct segment *segment, s
     rc = segment_begin(disk, prepare->fd, segment);
     if (rc == 0) rc = disk->ops->sync(disk, prepare->fd);
     if (rc == 0) rc = disk->ops->rename(disk, from, to);
+    if (rc == -ENOENT) discard(prepare); /* The next attempt creates the file again. */
     return rc == 0 ? 0 : prepare_failed(prepare, rc, error);
 }
 

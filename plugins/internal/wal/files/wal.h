@@ -191,8 +191,25 @@ int wal_write(struct wal *wal);
  * inline_only. */
 int wal_work_inline(struct wal *wal);
 /* wal_probe_soon() makes the WAL thread check the free space and, unless it has synced recently,
- * sync a small write. A full or stalled disk is then noticed even without clients. */
-void wal_probe_soon(struct wal *wal);
+ * sync a small write. A full or stalled disk is then noticed even without clients. The thread also
+ * calls wal_check_files(). */
+void wal_probe_soon(struct wal *wal, uint64_t recovery_from);
+
+/* A deleted file can still be written and synced, so no I/O error reports these losses. */
+enum wal_loss {
+    WAL_LOST_NOTHING,
+    WAL_LOST_SEGMENT,  /* A segment that recovery needs is missing, replaced or truncated. */
+    WAL_LOST_DIRECTORY /* The path no longer names the directory that the WAL has opened. */
+};
+/* wal_check_files() checks that a recovery from the position recovery_from would find its files.
+ * While it would not, wal_accepts() returns false. wal_loss() returns the last result.
+ * Thread: any but an event-loop thread, and any for wal_loss().
+ * Cost: a stat() of the directory, of the current segment and of up to 17 others in turn. */
+enum wal_loss wal_check_files(struct wal *wal, uint64_t recovery_from);
+enum wal_loss wal_loss(const struct wal *wal);
+/* wal_has_directory() returns false for WAL_LOST_DIRECTORY, as of now. The path may then lead to
+ * the files of another node, so ask before you create or delete one. */
+bool wal_has_directory(struct wal *wal);
 /* wal_sync_soon() makes the WAL thread write and sync all appended frames as soon as possible and
  * then call durable(), under any sync policy. It is for state that must be on disk before the node
  * acts on it. */
@@ -211,8 +228,9 @@ uint64_t wal_durable_position(const struct wal *wal);
  * policy: they are synced with always, and otherwise written. With inline_only, interval and never
  * give UINT64_MAX, and the caller must hold its replies until wal_write_soon() returns 0. */
 uint64_t wal_stored_position(const struct wal *wal);
-/* wal_accepts() returns true if the disk has space for more frames. Space is set aside for frames
- * that were accepted before it began to return false. It costs one relaxed load. */
+/* wal_accepts() returns true if the disk has space for more frames, and no file is lost. Space is
+ * set aside for frames that were accepted before it began to return false. It costs one relaxed
+ * load. */
 bool wal_accepts(const struct wal *wal);
 /* wal_is_behind() returns true if the unwritten frames use so much of the available memory that
  * further entries should wait. [any-thread] */
@@ -272,6 +290,12 @@ void wal_cursor_free(struct wal_cursor *reading);
  * Each sets error. LOOM_E_BUSY if the disk keeps the WAL busy beyond reading->wait_max_ms.
  * Thread: any. */
 int wal_read(struct wal *wal, uint64_t position, struct wal_cursor *reading, struct error *error);
+
+/* wal_scrub() verifies the checksums of about max_bytes of written frames in their files, from
+ * *position on. It moves *position past the intact frames. It needs 128 KiB, whatever their size.
+ * Errors: those of wal_read().
+ * Thread: any but an event-loop thread. */
+int wal_scrub(struct wal *wal, uint64_t *position, uint64_t max_bytes, struct error *error);
 
 /* ---- offline: for loomctl ------------------------------------------------------------------ */
 

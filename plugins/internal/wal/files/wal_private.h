@@ -76,6 +76,7 @@ struct wal {
     bool dir_dirty;
     uint64_t frames_written;
     struct prepare prepare;
+    size_t next_checked; /* The index of the segment with which wal_check_files() continues. */
 
     /* These fields are accessed atomically. */
     uint64_t appended, written, durable, released, oldest;
@@ -83,6 +84,9 @@ struct wal {
     bool accepts;
     bool stuck; /* True while appended frames wait for disk space. */
     bool below_reserve;
+    enum wal_loss loss;
+    uint64_t lost_segment;  /* The number of the segment, with WAL_LOST_SEGMENT. */
+    uint64_t recovery_from; /* The argument of the last wal_probe_soon(). */
     /* Monotonic time at which the WAL thread will wake without a signal. It is 0 while the thread
      * works, because the thread then checks for new work before it sleeps. It is WAL_NEVER during
      * that check and during a sleep without a timeout. It is set under lock; see

@@ -5,7 +5,9 @@
  *            ^ oldest            written ^                             ^ appended */
 #include <inttypes.h>
 #include <string.h>
+#include <sys/param.h>
 
+#include "core/base/crc32c.h"
 #include "core/base/mem.h"
 #include "plugins/internal/wal/files/wal_private.h"
 
@@ -195,4 +197,54 @@ int wal_read(struct wal *wal, uint64_t position, struct wal_cursor *reading, str
     if (rc == 0) return from_file(reading, position, written, error);
     head = frame_head_peek(reading->at);
     return unpack(reading, reading->at, &head, position, error);
+}
+
+/* ---- scrubbing ------------------------------------------------------------------------------- */
+
+/* scrub_frame() verifies the frame at *position of the open segment, which ends at `end`. */
+static int scrub_frame(struct wal_cursor *reading, uint64_t *position, uint64_t end,
+                       struct error *error)
+{
+    uint64_t offset = SEGMENT_HEADER_BYTES + (*position - reading->first);
+    uint64_t end_offset = SEGMENT_HEADER_BYTES + (end - reading->first);
+    struct frame_head head = {0};
+    uint32_t crc = 0;
+    int rc = need_wal_bytes(reading, offset, FRAME_HEAD_BYTES, end_offset, error);
+    bool is_valid = rc == 0 && frame_head_get(reading->at + (offset - reading->from), reading->seed,
+                                              *position, &head);
+
+    for (uint64_t done = 0, n; rc == 0 && is_valid && done < head.stored_bytes; done += n) {
+        uint64_t at = offset + FRAME_HEAD_BYTES + done;
+
+        n = MIN(head.stored_bytes - done, AHEAD_BYTES);
+        rc = need_wal_bytes(reading, at, n, end_offset, error);
+        if (rc == 0) crc = crc32c(crc, reading->at + (at - reading->from), n);
+    }
+    if (rc != 0) return rc;
+    if (!is_valid || crc != head.payload_crc)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "corrupt WAL segment %016" PRIx64 ".dat: offset %" PRIu64,
+                         reading->segment, offset);
+    *position += frame_bytes(head.stored_bytes);
+    return 0;
+}
+
+int wal_scrub(struct wal *wal, uint64_t *position, uint64_t max_bytes, struct error *error)
+{
+    uint64_t until = MIN(*position + max_bytes, wal_atomic_load(&wal->written));
+    struct wal_cursor reading = {0};
+    int rc = 0;
+
+    while (rc == 0 && *position < until) {
+        pthread_mutex_lock(&wal->writing);
+        const struct segment *found = find(wal, *position);
+        const struct segment segment = found != NULL ? *found : (struct segment){0};
+
+        pthread_mutex_unlock(&wal->writing);
+        rc = found != NULL ? open_segment(wal, &segment, &reading, error) : LOOM_E_INVALID;
+        while (rc == 0 && *position < MIN(until, segment.end))
+            rc = scrub_frame(&reading, position, segment.end, error);
+    }
+    wal_cursor_free(&reading);
+    return rc;
 }

@@ -1,5 +1,5 @@
 /* This file manages the WAL's disk space. It decides whether writes are accepted, preallocates the
- * next segment and deletes released segments. See wal_private.h. */
+ * next segment, deletes released segments and notices lost ones. See wal_private.h. */
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
@@ -10,6 +10,7 @@
  * after this delay even then. */
 #define DELETE_LATE_MS 250
 #define DELETE_STEP_BYTES (64u << 20) /* One step of maintenance deletes about this much. */
+#define CHECK_STEP_SEGMENTS 16u
 
 /* margin_of() returns the bytes set aside for callers that checked wal_accepts() just before it
  * became false. */
@@ -29,15 +30,84 @@ static bool space_is_low(struct wal *wal)
 void wal_accepts_update(struct wal *wal)
 {
     bool accepts = !wal_failed(wal) && !wal_flag(&wal->below_reserve) && !wal_flag(&wal->stuck) &&
+                   wal_loss(wal) == WAL_LOST_NOTHING &&
                    !(prepare_short(&wal->prepare, NULL) && space_is_low(wal));
 
     wal_flag_set(&wal->accepts, accepts);
 }
 
+/* ---- lost files ------------------------------------------------------------------------------ */
+
+enum wal_loss wal_loss(const struct wal *wal) { return LOAD_RELAXED(wal->loss); }
+
+/* is_lost() also sets wal->lost_segment. The caller holds writing. */
+static bool is_lost(struct wal *wal, size_t index, uint64_t recovery_from)
+{
+    const struct segment *segment = &wal->segments[index];
+    struct disk *disk = wal->settings.disk;
+    bool is_current = index + 1 == wal->n_segments;
+    char path[SEGMENT_PATH_BYTES];
+
+    if (disk->ops->size_at == NULL || (!is_current && segment->end <= recovery_from)) return false;
+    if (segment_path(path, wal->dir, segment->number, NULL, NULL) != 0) return false;
+    int64_t bytes = disk->ops->size_at(disk, path, is_current ? wal->fd : -1);
+
+    /* Other errors, such as ENOMEM or EACCES, prove no loss. */
+    if (bytes < 0 ? bytes != -ENOENT && bytes != -ESTALE : (uint64_t)bytes >= segment->bytes)
+        return false;
+    STORE_RELAXED(wal->lost_segment, segment->number);
+    return true;
+}
+
+bool wal_has_directory(struct wal *wal)
+{
+    struct disk *disk = wal->settings.disk;
+    int64_t rc = disk->ops->size_at != NULL ? disk->ops->size_at(disk, wal->dir, wal->dir_fd) : 0;
+
+    return rc != -ENOENT && rc != -ESTALE && rc != -ENOTDIR;
+}
+
+static enum wal_loss find_loss(struct wal *wal, uint64_t recovery_from)
+{
+    size_t n = wal->n_segments;
+
+    if (!wal_has_directory(wal)) return WAL_LOST_DIRECTORY;
+    if (is_lost(wal, n - 1, recovery_from)) return WAL_LOST_SEGMENT;
+    for (size_t i = 0; i < n && wal_loss(wal) == WAL_LOST_SEGMENT; i++)
+        if (wal->segments[i].number >= wal->lost_segment && is_lost(wal, i, recovery_from))
+            return WAL_LOST_SEGMENT;
+    for (size_t i = 0; i < n - 1 && i < CHECK_STEP_SEGMENTS; i++)
+        if (is_lost(wal, wal->next_checked++ % (n - 1), recovery_from)) return WAL_LOST_SEGMENT;
+    return WAL_LOST_NOTHING;
+}
+
+enum wal_loss wal_check_files(struct wal *wal, uint64_t recovery_from)
+{
+    pthread_mutex_lock(&wal->writing);
+    enum wal_loss loss = find_loss(wal, recovery_from);
+
+    STORE_RELAXED(wal->loss, loss);
+    wal_accepts_update(wal);
+    pthread_mutex_unlock(&wal->writing);
+    return loss;
+}
+
+/* ---- refusals -------------------------------------------------------------------------------- */
+
 /* The cause of the refusal may have ended by now. In that case the most recent cause is
  * reported. */
 void wal_refusal(struct wal *wal, struct error *why)
 {
+    char name[SEGMENT_NAME_BYTES];
+
+    if (wal_loss(wal) != WAL_LOST_NOTHING) {
+        bool is_segment = wal_loss(wal) == WAL_LOST_SEGMENT;
+
+        segment_name(name, LOAD_RELAXED(wal->lost_segment));
+        error_set(why, LOOM_E_IO, "WAL lost: %.150s%s%s was deleted, moved or replaced", wal->dir,
+                  is_segment ? "/" : " (persistence.dir)", is_segment ? name : "");
+        return;
+    }
     if (prepare_short(&wal->prepare, why) || (why->code != 0 && !wal_flag(&wal->below_reserve)))
         return;
     if (wal_failed(wal))
@@ -252,7 +322,7 @@ int wal_maintain(struct wal *wal, bool busy, uint64_t now_ms, uint64_t *ret_next
 {
     uint64_t next = WAL_NEVER, written = wal_atomic_load(&wal->written);
     bool refuses = !wal->reported_accepts || wal_flag(&wal->stuck);
-    int rc;
+    int rc = 0;
 
     if (refuses || written != wal->checked_position) {
         if (now_ms >= wal->next_space_ms) {
@@ -262,8 +332,10 @@ int wal_maintain(struct wal *wal, bool busy, uint64_t now_ms, uint64_t *ret_next
         }
         if (refuses || written != wal->checked_position) next = wal->next_space_ms;
     }
-    rc = delete_some(wal, busy, now_ms, &next, error);
-    if (rc == 0) rc = prepare_some(wal, busy, now_ms, &next, error);
+    if (wal_loss(wal) != WAL_LOST_DIRECTORY) {
+        rc = delete_some(wal, busy, now_ms, &next, error);
+        if (rc == 0) rc = prepare_some(wal, busy, now_ms, &next, error);
+    }
     if (rc == 0) report_space(wal);
     /* While writes are refused, no writer triggers a check of the free space. So the WAL thread
      * must schedule the next check itself. */

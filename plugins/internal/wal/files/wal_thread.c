@@ -172,8 +172,9 @@ static int sync_all(struct wal *wal, struct error *error)
     return 0;
 }
 
-void wal_probe_soon(struct wal *wal)
+void wal_probe_soon(struct wal *wal, uint64_t recovery_from)
 {
+    wal_atomic_store(&wal->recovery_from, recovery_from);
     pthread_mutex_lock(&wal->lock);
     wal->probe_requested = wal->maintenance_requested = true;
     pthread_cond_signal(&wal->wake);
@@ -186,6 +187,7 @@ static void probe(struct wal *wal)
 {
     struct disk *disk = wal->settings.disk;
 
+    wal_check_files(wal, wal_atomic_load(&wal->recovery_from));
     wal_atomic_store(&wal->checked_position, UINT64_MAX);
     if (wal_now_ms() < wal->synced_ms + PROBE_IDLE_MS) return;
     wal->synced_ms = wal_now_ms();

@@ -424,7 +424,7 @@ static int open_wal(struct recovery *recovery, struct error *error)
                                       .arg = recovery};
     struct wal_report report = {0};
 
-    w->recovered_from = recovery->position;
+    w->recovery_from = recovery->position;
     memcpy(settings.node_uuid, w->uuid, sizeof settings.node_uuid);
     pthread_mutex_lock(&w->status_lock);
     settings.sync = s->sync;

@@ -301,6 +301,14 @@ static bool wal_reached_checkpoint(const struct capture *t)
     return wal_flush(w->log, FLUSH_TIMEOUT_MS) == 0;
 }
 
+static int check_directory(struct wal_node *w, struct error *error)
+{
+    if (wal_has_directory(w->log)) return 0;
+    return error_set(error, LOOM_E_IO,
+                     "WAL lost: %.300s is no longer this node's directory. Use loomctl export",
+                     w->dir);
+}
+
 static int snapshotter_take(struct snapshotter *s, struct error *error)
 {
     struct wal_node *w = s->wal_node;
@@ -315,18 +323,21 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
     t->is_stale = is_stale;
     t->records.wait_ms = w->settings.inline_snapshots ? 0 : HEADROOM_WAIT_MS;
     t->records.takes_large = true;
-    retention_prune(s); /* The new snapshot may need the disk space of old snapshots. */
-    rc = snapshotter_begin(t, error);
+    rc = check_directory(w, error);
+    if (rc == 0) retention_prune(s); /* The new snapshot may need the space of old snapshots. */
+    if (rc == 0) rc = snapshotter_begin(t, error);
     if (rc == 0) rc = write_partitions(t, error);
     if (rc == 0 && !wal_reached_checkpoint(t))
         rc = error_set(error, LOOM_E_TIMEOUT, "timed out waiting for the WAL to be synced to disk");
     if (t->checkpoint_open) checkpoint_end(w->store);
+    if (rc == 0) rc = check_directory(w, error);
     if (rc == 0) rc = snapshot_commit(t->writer, &totals, error);
     else if (t->writer != NULL) snapshot_abort(t->writer);
     if (rc == 0) {
         pthread_mutex_lock(&s->lock);
         retention_poll(s); /* A copy that has begun by now may not have listed this snapshot. */
         STORE_RELAXED(w->sequence, t->cut.sequence);
+        STORE_RELAXED(w->recovery_from, t->cut.position);
         s->newest = t->cut.sequence;
         pthread_mutex_unlock(&s->lock);
         capture_notify_groups(t);
@@ -430,7 +441,7 @@ int snapshotter_open(struct wal_node *w, struct error *error)
     pthread_mutex_init(&s->lock, NULL);
     pthread_cond_init(&s->changed, NULL);
     s->wal_position_at_last = wal_oldest(w->log);
-    s->bound.older = s->bound.newest = w->recovered_from;
+    s->bound.older = s->bound.newest = w->recovery_from;
     s->spare = true;
     retention_open(s);
     /* A fast client would otherwise pass the bound before the first tick publishes it. */
@@ -531,7 +542,11 @@ static bool is_due(struct snapshotter *s)
     struct wal_node *w = s->wal_node;
     uint64_t every = LOAD_RELAXED(w->snapshot_entries), position = wal_position(w->log);
 
-    if (every == 0 || wal_node_lacks_keys(w)) return false;
+    if (wal_node_lacks_keys(w)) return false;
+    /* A snapshot saves the data of a lost segment. */
+    if (wal_loss(w->log) != WAL_LOST_NOTHING)
+        return wal_loss(w->log) == WAL_LOST_SEGMENT && position > LOAD_RELAXED(w->recovery_from);
+    if (every == 0) return false;
     /* On a full disk, take a snapshot only if that can free some space. */
     if (!wal_accepts(w->log))
         return s->spare || position - wal_oldest(w->log) > w->settings.segment_bytes;

@@ -26,7 +26,8 @@ bool wal_node_ready(const struct wal_node *w)
 enum disk_fault wal_node_disk_fault(const struct wal_node *w)
 {
     if (LOAD_RELAXED(w->disk_stalled)) return DISK_FAULT_STALLED;
-    return wal_node_ready(w) && !wal_accepts(w->log) ? DISK_FAULT_FULL : DISK_FAULT_NONE;
+    if (!wal_node_ready(w) || wal_accepts(w->log)) return DISK_FAULT_NONE;
+    return wal_loss(w->log) != WAL_LOST_NOTHING ? DISK_FAULT_LOST : DISK_FAULT_FULL;
 }
 
 bool wal_node_is_blocked(const struct wal_node *w)
@@ -39,7 +40,7 @@ static __attribute__((noinline, cold)) const char *
 describe_refusal(struct wal_node *w, bool is_stalled, char *buffer, size_t bytes)
 {
     if (LOAD_RELAXED(w->stopping)) return "MISCONF writes are refused: this node is shutting down";
-    struct error why;
+    struct error why = {0};
 
     if (is_stalled) error_set(&why, LOOM_E_TIMEOUT, WAL_NODE_STALLED, w->dir);
     else wal_refusal(w->log, &why);

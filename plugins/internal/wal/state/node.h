@@ -212,7 +212,7 @@ struct wal_node {
     uint64_t snapshot_entries; /* Number of entries that triggers a snapshot (relaxed atomic). */
     struct wal_limits limits;
     struct load_eviction eviction; /* The evictions of the recovery. */
-    uint64_t recovered_from;       /* WAL position of the snapshot that recovery loaded, or 0. */
+    uint64_t recovery_from;        /* The WAL position of the newest snapshot, or 0 (atomic). */
     uint64_t sequence; /* Sequence number of the newest snapshot. The snapshotter owns it. */
     struct wal_node_status status; /* Protected by status_lock. */
     /* Start of the running snapshot, by clock_boot_ms(). Protected by status_lock. */
