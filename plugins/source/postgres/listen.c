@@ -25,17 +25,20 @@ static const char definition_sql[] =
     "BEGIN ATOMIC %s\\n; END', parameter_types[1], statement) "
     "FROM pg_prepared_statements WHERE name = 'load'";
 
-/* The parameter is the text of `load`. The result of each listed kind of node depends only on its
- * children, and on the relations, functions and types that faults_sql checks. */
+/* The parameter is the literals of `load`. The result of each listed kind of node depends only on
+ * its children, and on the relations, functions and types that faults_sql checks. */
 static const char analysis_sql[] =
     "SELECT tree, ARRAY(SELECT DISTINCT m[1] "
     "  FROM regexp_matches(tree, ' :(?:funcid|opfuncid|aggfnoid|winfnoid) ([0-9]+)', 'g') m), "
     "ARRAY(SELECT DISTINCT m[1] "
     "  FROM regexp_matches(tree, ' :(?:var|const|result|funcresult)type ([0-9]+)', 'g') m), "
+    /* A literal such as 'now' appears in the tree only as a value of one of these types. A digit
+     * ends the word, as in 'today10:00'. */
+    "ARRAY(SELECT DISTINCT m[1] FROM regexp_matches(tree, ' :(?:const|result)type ([0-9]+)', 'g') m"
+    "  WHERE $1 ~* '(?<![a-z]_?)(now|today|tomorrow|yesterday)(?!_?[a-z])'), "
     "CASE WHEN tree ~ ' :commandType (?!1 )' THEN 'changes rows' "
-    /* A literal such as 'now' appears in the tree only as a value of a date or time type. */
-    "  WHEN tree ~ '[{]SQLVALUEFUNCTION :' OR ($1 ~* ''' *(now|today|tomorrow|yesterday)' AND "
-    "    tree ~ ' :(const|result)type (1082|1083|1114|1184|1266) ') "
+    /* A timetz (1266) that is parsed without an offset gets that of the current date. */
+    "  WHEN tree ~ '[{]SQLVALUEFUNCTION :| :(const|result)type 1266 ' "
     "    THEN 'depends on the time or the session' "
     "  ELSE (SELECT 'uses the construct ' || min(m[1]) "
     "    FROM regexp_matches(tree, '[ (][{]([A-Z_]+) :', 'g') m WHERE m[1] !~ '^("
@@ -47,13 +50,14 @@ static const char analysis_sql[] =
     ")(EXPR)?$') END "
     "FROM (SELECT prosqlbody::text FROM pg_proc "
     "  WHERE proname = 'loomcache_load' AND pronamespace = pg_my_temp_schema()) body (tree)";
-enum { ANALYSIS_TREE, ANALYSIS_FUNCTIONS, ANALYSIS_TYPES, ANALYSIS_FAULT };
+enum { ANALYSIS_TREE, ANALYSIS_FUNCTIONS, ANALYSIS_TYPES, ANALYSIS_SUSPECTS, ANALYSIS_FAULT };
 
 /* This is the beginning of the next two queries. The parameters are the channel, the channel of the
- * heartbeat, the filters, functions and types of `load`, and the body of the trigger function.
+ * heartbeat, the filters, functions and types of `load`, the body of the trigger function, the
+ * types as which a literal such as 'now' may be parsed, and the name of the source.
  * Objects that are built in have ids below 16384. */
 static const char objects_sql[] =
-    "(text, text, json, oid[], oid[], text) AS WITH RECURSIVE "
+    "(text, text, json, oid[], oid[], text, oid[], text) AS WITH RECURSIVE "
     "filters AS (SELECT f.*, attname, atttypid, (SELECT proname FROM pg_proc "
     "    WHERE oid = op AND op < 16384) AS op_name "
     "  FROM json_to_recordset($3) f (rel oid, attno int2, op oid, coll oid, param oid) "
@@ -65,7 +69,7 @@ static const char objects_sql[] =
     "  SELECT inhrelid, id_column, i.xmin::text FROM family, "
     "  LATERAL (SELECT xmin, inhrelid FROM pg_inherits WHERE inhparent = rel OFFSET 0) i), "
     "tables AS (SELECT * FROM family, LATERAL (SELECT xmin, relkind, relispartition, relnamespace, "
-    "  left(rel::regclass::text, 40) AS name FROM pg_class WHERE oid = rel OFFSET 0) c), "
+    "  relname, left(rel::regclass::text, 40) AS name FROM pg_class WHERE oid = rel OFFSET 0) c), "
     "triggers AS (SELECT rel, id_column, t.* FROM family, LATERAL (SELECT tgtype, "
     "    concat_ws(' ', t.oid, t.xmin, p.xmin) AS state "
     "  FROM pg_trigger t JOIN pg_proc p ON p.oid = tgfoid WHERE tgrelid = rel AND tgenabled = 'A' "
@@ -75,10 +79,11 @@ static const char objects_sql[] =
     "  AND proconfig = ARRAY['search_path=" PG_TRIGGER_SEARCH_PATH "'] AND (prosrc = $6 OR "
     "    translate(prosrc, E' \\t\\r\\n', '') = translate($6, E' \\n', '')) OFFSET 0) t), "
     /* The text of a value depends on all types of which it consists. */
-    "types (id) AS (SELECT unnest($5) UNION SELECT unnest((SELECT ARRAY[typelem, typbasetype] || "
+    "types (id, is_suspect) AS (SELECT id, id = ANY ($7) FROM unnest($5) id "
+    "  UNION SELECT unnest((SELECT ARRAY[typelem, typbasetype] || "
     "    ARRAY(SELECT atttypid FROM pg_attribute WHERE attrelid = typrelid AND attnum > 0) || "
     "    ARRAY(SELECT rngsubtype FROM pg_range WHERE id IN (rngtypid, rngmultitypid)) "
-    "  FROM pg_type WHERE oid = id)) FROM types), "
+    "  FROM pg_type WHERE oid = id)), is_suspect FROM types), "
     /* to_json() and its relatives call a cast to json (114) or jsonb (3802) if the type has one. */
     "functions AS (SELECT oid, proname, provolatile, prokind, prolang FROM pg_proc "
     "  WHERE oid = ANY ($4 || ARRAY(SELECT castfunc FROM pg_cast WHERE casttarget IN (114, 3802) "
@@ -94,13 +99,19 @@ static const char faults_sql[] =
     "  UNION ALL SELECT 2, format('row-level security applies to the table %s. Use a role that "
     "bypasses it', name) FROM tables WHERE link IS NULL AND row_security_active(rel) "
     /* Only a function in C (12 and 13) is trusted to be as immutable as it is declared. The listed
-     * functions are not immutable only because they depend on formats such as DateStyle. */
+     * functions are not immutable only because they depend on settings in the digest. Of the two
+     * conversions to timetz, only that from timestamptz (1388) ignores the current date. */
     "  UNION ALL SELECT 3, format('the function %s() may depend on more than its arguments. Remove "
     "it', proname) FROM functions WHERE NOT CASE WHEN oid >= 16384 "
     "    THEN provolatile = 'i' AND prokind = 'f' AND prolang IN (12, 13) "
     "    ELSE provolatile = 'i' OR proname ~ '^((row_|array_)?to_jsonb?|"
     "jsonb?_(build_(object|array)|(object_)?agg)|concat(_ws)?|format|array_to_string|anytextcat|"
-    "textanycat|to_char|extract|date_part|date_trunc|convert_(to|from))$' END "
+    "textanycat|to_char|extract|date_part|date_trunc|convert_(to|from)|date|time|timestamp(tz)?|"
+    "(date|timestamp(tz)?|interval)_(pl|mi|eq|ne|[lg][te])_(date|timestamp(tz)?|interval)|"
+    "date_(add|subtract)|to_(date|timestamp)|make_timestamptz|overlaps|generate_series)$' "
+    "    OR oid = 1388 END "
+    "  UNION ALL SELECT 4, 'it depends on the time through a literal such as ''now''. Remove it' "
+    "  FROM types WHERE is_suspect AND id IN (1082, 1083, 1114, 1184, 1266) "
     "  UNION ALL SELECT 4, format('a value of the type %s can change without its row. Remove it', "
     "    id::regtype) FROM types WHERE id < 16384 AND id::regtype::text ~ '^(reg|aclitem)' "
     /* Equal values of these types have the same text in every session, which is the only spelling
@@ -112,17 +123,21 @@ static const char faults_sql[] =
     "  UNION ALL SELECT 6, format('the collation %s gives an id several spellings. Use a "
     "deterministic one', collname) FROM filters "
     "    JOIN pg_collation ON oid = coll AND NOT collisdeterministic "
-    "  UNION ALL SELECT 7, format('no plain condition selects the rows of %s by their id. Add "
-    "WHERE column = $1, without a cast', left(rel::regclass::text, 40)) FROM filters "
+    "  UNION ALL SELECT 7, format('%s is not selected by id. Add column = $1 without a cast, to ON "
+    "if the table is optional, else to WHERE', left(rel::regclass::text, 40)) FROM filters "
     "  WHERE (attname IS NOT NULL AND op_name ~ '^(int[248]+|text|bpchar|uuid_|bytea)eq$' AND "
     "    param < 16384 AND (op_name = 'bpchareq') = (param = 'bpchar'::regtype)) IS NOT TRUE "
     /* The types are AFTER INSERT OR UPDATE OR DELETE FOR EACH ROW, and AFTER TRUNCATE. A partition
      * inherits only the first, but its TRUNCATE changes the digest. */
-    "  UNION ALL SELECT 8, format('a trigger for %s.%s is missing, disabled or modified. Run the "
-    "SQL of ''loomctl source trigger''', name, left(id_column, 19)) FROM ("
+    "  UNION ALL SELECT 8 + relispartition::int, CASE WHEN octet_length(words) < 74 THEN "
+    "    format('a trigger is missing or modified. Run the SQL of ''loomctl source trigger %s''', "
+    "    words) ELSE format('a trigger for %s.%s is missing or modified. Run the "
+    "SQL of ''loomctl source trigger''', name, left(id_column, 19)) END FROM ("
     "    SELECT rel, id_column, tgtype FROM tables, (VALUES (29), (32)) v (tgtype) "
     "    WHERE tgtype = 29 OR NOT relispartition EXCEPT SELECT rel, id_column, tgtype FROM triggers"
-    "  ) missing JOIN tables USING (rel, id_column)) "
+    "  ) missing JOIN tables USING (rel, id_column), concat_ws(' ', $8, "
+    "    (SELECT nspname FROM pg_namespace WHERE oid = relnamespace) || '.' || relname, id_column, "
+    "    '--channel ' || nullif($1, 'loomcache_' || $8)) words) "
     "SELECT reason FROM faults ORDER BY rank, reason LIMIT 1";
 
 /* The result is a digest of everything that the analysis and the faults depend on, including the
@@ -141,7 +156,11 @@ static const char heartbeat_sql[] =
     "  UNION ALL SELECT concat_ws(' ', oid, xmin) FROM pg_proc "
     "    WHERE proname = ANY (ARRAY(SELECT proname FROM functions)) "
     "  UNION ALL SELECT concat_ws(' ', oid, xmin) FROM pg_operator WHERE oid >= 16384 "
+    "  UNION ALL SELECT concat_ws(' ', oid, xmin) FROM pg_cast WHERE oid >= 16384 "
     "  UNION ALL SELECT current_schemas(false)::text "
+    "  UNION ALL SELECT name || current_setting(name) FROM unnest('{TimeZone, DateStyle, "
+    "    IntervalStyle, timezone_abbreviations, extra_float_digits, bytea_output, lc_monetary, "
+    "    lc_numeric, lc_time}'::text[]) name "
     /* These settings apply to each new session, but not to this one. */
     "  UNION ALL SELECT xmin::text FROM pg_db_role_setting "
     "    WHERE setrole IN (0, (SELECT oid FROM pg_roles WHERE rolname = session_user)) AND "
@@ -250,9 +269,13 @@ static bool analyze_load(struct pg_listener *listener)
         return refuse_schema(listener, reason);
     }
     if (!is_defined) return false;
+    char *literals = strdup(listener->options->sql[PG_LOAD]);
+
+    if (literals == NULL) return pg_fail(connection, "out of memory");
+    pg_sql_blank_tokens(literals);
     PQclear(schema->analysis);
-    schema->analysis = pg_query(connection, action, analysis_sql,
-                                (const char *[]){listener->options->sql[PG_LOAD], NULL});
+    schema->analysis = pg_query(connection, action, analysis_sql, (const char *[]){literals, NULL});
+    free(literals);
     if (schema->analysis == NULL) return false;
     if (!PQgetisnull(schema->analysis, 0, ANALYSIS_FAULT)) {
         snprintf(reason, sizeof reason, "it %s. Use a plain SELECT",
@@ -280,7 +303,9 @@ static PGresult *query_catalog(const struct pg_listener *listener, const char *n
                                       schema->filters,
                                       PQgetvalue(schema->analysis, 0, ANALYSIS_FUNCTIONS),
                                       PQgetvalue(schema->analysis, 0, ANALYSIS_TYPES),
-                                      pg_trigger_body};
+                                      pg_trigger_body,
+                                      PQgetvalue(schema->analysis, 0, ANALYSIS_SUSPECTS),
+                                      listener->options->section_name};
 
     return pg_query_prepared(listener->connection, "read the catalog", name,
                              sizeof parameters / sizeof *parameters, parameters);
@@ -441,6 +466,7 @@ void pg_listen(void *self, void *worker, struct loom_source_changes *changes)
 
     /* A migration is a failure only if a new session cannot verify its result. */
     if (listener.is_altered) {
+        options->n_subscriptions++; /* A prepared `load` would ignore a new cast. */
         pg_disconnect(connection);
         has_succeeded = run_heartbeat(&listener) && notify_all_rows(&listener);
     }

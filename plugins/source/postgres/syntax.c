@@ -75,6 +75,14 @@ bool pg_sql_has_token(const char *sql, const char *token)
     return false;
 }
 
+void pg_sql_blank_tokens(char *sql)
+{
+    const char *at = sql;
+
+    for (size_t bytes; (bytes = next_token(&at)) != 0; at += bytes)
+        memset(sql + (at - sql), ' ', bytes);
+}
+
 bool pg_is_row_command(const char *text)
 {
     return pg_sql_begins_with(text, "INSERT") || pg_sql_begins_with(text, "UPDATE") ||
@@ -154,9 +162,27 @@ static bool find_filter(const char *condition, int position, struct tree_filter 
            number_of(ret->parameter, ":paramid") == 1;
 }
 
+/* find_join_filter() searches a FROMEXPR or a JOINEXPR, and the joins in it. The condition of an
+ * outer join drops only rows of its optional side, and that of a full join drops none. */
+static bool find_join_filter(const char *join, int position, struct tree_filter *ret)
+{
+    enum { JOIN_INNER = 0, JOIN_LEFT = 1, JOIN_RIGHT = 3 };
+    const char *left = field_of(join, ":larg"), *right = field_of(join, ":rarg");
+    long long type = is_word(join, "{FROMEXPR") ? JOIN_INNER : number_of(join, ":jointype");
+    const char *optional = type == JOIN_LEFT ? right : type == JOIN_RIGHT ? left : "";
+
+    if (type < 0) return false;
+    if ((type == JOIN_INNER ||
+         (is_word(optional, "{RANGETBLREF") && number_of(optional, ":rtindex") == position)) &&
+        find_filter(field_of(join, ":quals"), position, ret))
+        return true;
+    for (const char *at = first_of(join, ":fromlist"); *at == '{'; at = next_item(at))
+        if (find_join_filter(at, position, ret)) return true;
+    return find_join_filter(left, position, ret) || find_join_filter(right, position, ret);
+}
+
 static void print_filters(FILE *out, const char *query)
 {
-    const char *where = field_of(field_of(query, ":jointree"), ":quals");
     int position = 1;
 
     for (const char *at = first_of(query, ":rtable"); *at == '{'; at = next_item(at), position++) {
@@ -164,7 +190,7 @@ static void print_filters(FILE *out, const char *query)
 
         if (number_of(at, ":relid") <= 0) continue;
         fprintf(out, "%s{\"rel\":%lld", ftell(out) > 1 ? "," : "", number_of(at, ":relid"));
-        if (find_filter(where, position, &filter))
+        if (find_join_filter(field_of(query, ":jointree"), position, &filter))
             fprintf(out, ",\"attno\":%lld,\"op\":%lld,\"coll\":%lld,\"param\":%lld",
                     number_of(filter.column, ":varattno"),
                     number_of(filter.comparison, ":opfuncid"),

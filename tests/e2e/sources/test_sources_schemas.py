@@ -16,22 +16,27 @@ from kit.until import until
 
 CASES_PER_TEST = 8
 UUID = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
-NO_TRIGGER, NO_FILTER = "Run the SQL of 'loomctl source trigger'", "Add WHERE column = $1"
+NO_TRIGGER, NO_FILTER = "Run the SQL of 'loomctl source trigger ", "Add column = $1 without a cast, to ON if"
 SHARED = """CREATE EXTENSION citext; CREATE DOMAIN serial_number AS int; CREATE EXTENSION file_fdw;
             CREATE SERVER files FOREIGN DATA WRAPPER file_fdw"""
 PARTITIONS = """CREATE TABLE t (id int, v text) PARTITION BY LIST (id); CREATE TABLE part PARTITION OF t DEFAULT;
                 INSERT INTO t VALUES (1, 'old'); {t}"""
 OTHER = "CREATE TABLE u AS TABLE t;"
 SWAP = "CREATE TABLE u AS SELECT id, 'new' v FROM t; ALTER TABLE t RENAME TO former; ALTER TABLE u RENAME TO t;"
-RETRIGGER = ("CREATE OR REPLACE TRIGGER loomcache_{{name}}_row AFTER {} ON t FOR EACH ROW {} EXECUTE FUNCTION "
-             "loomcache_notify('loomcache_{{name}}', '{}'); ALTER TABLE t ENABLE ALWAYS TRIGGER loomcache_{{name}}_row;"
-             ).format
+RETRIGGER = ("CREATE OR REPLACE TRIGGER loomcache_{{name}}$id_row AFTER {} ON t FOR EACH ROW {} EXECUTE FUNCTION "
+             "loomcache_notify('loomcache_{{name}}', '{}'); "
+             "ALTER TABLE t ENABLE ALWAYS TRIGGER loomcache_{{name}}$id_row;").format
+TIMES = "ALTER TABLE t ADD at timestamptz DEFAULT '2020-01-01 00:00+00', ADD today json;"
+LONG = "n" * 60
 UPDATE = "UPDATE t SET v = 'new'"
 
 
 @dataclasses.dataclass
 class Case:
-    """In SQL, {name} is the name of the source, its schema and its role. {t} and {u} install a table's triggers."""
+    """In SQL, {name} is the name of the source, its schema and its role. {t} and {u} install a table's triggers.
+
+    {parent} and {long} install those of t for its columns parent and LONG.
+    """
     load: str = "SELECT v FROM t WHERE id = $1"
     type: str = "int"
     id: str = "1"
@@ -58,6 +63,19 @@ SUPPORTED = {
                  change="UPDATE u SET v = 'new'"),
     "subquery": Case("WITH w AS (SELECT v FROM u WHERE id = $1) SELECT (SELECT v FROM w) FROM t WHERE id = $1",
                      setup=OTHER + "{u}", change="UPDATE u SET v = 'new'"),
+    **{name: Case(f"SELECT u.v FROM {tables}", setup=OTHER + "{u}", change="UPDATE u SET v = 'new'")
+       for name, tables in {"left_join": "t LEFT JOIN u ON u.id = t.id AND u.id = $1 WHERE t.id = $1",
+                            "right_join": "u RIGHT JOIN t ON u.id = $1 JOIN t x ON x.id = $1 AND t.id = $1"}.items()},
+    "two_columns": Case("SELECT (SELECT min(v) FROM t c WHERE c.parent = $1) FROM t WHERE id = $1",
+                        setup="ALTER TABLE t ADD parent int DEFAULT 1; {parent}",
+                        change="INSERT INTO t VALUES (2, 'new', 1)"),
+    "long_column": Case(f"SELECT (SELECT min(v) FROM t WHERE {LONG} = $1) FROM t WHERE id = $1",
+                        setup=f"ALTER TABLE t ADD {LONG} int DEFAULT 1; {{long}}"),
+    "dates": Case("""SELECT concat(v, at::date, at + interval '1 day', at::timestamp, at::time, at::timetz,
+                  at > date '2020-01-01') FROM t WHERE id = $1""", setup=TIMES),
+    "words": Case("""SELECT json_build_object('today_count', v, 'seen_today', (today->>'born')::date, 'known', 1)
+                  FROM t WHERE id = $1""", setup=TIMES),
+    "unparsed": Case("SELECT json_build_object('today', t) FROM t WHERE id = $1", setup=TIMES),
     "partitions": Case(table=PARTITIONS, change="UPDATE part SET v = 'new'"),
     "child": Case(setup="CREATE TABLE u () INHERITS (t); INSERT INTO u TABLE t; DELETE FROM ONLY t; {u}"),
     "replication": Case(change=f"SET LOCAL session_replication_role = replica; {UPDATE}"),
@@ -77,6 +95,11 @@ REFUSED = {
     "either": Case("SELECT v FROM t WHERE id = $1 OR id = 0", reason=NO_FILTER),
     "join": Case("SELECT u.v FROM t JOIN u USING (v) WHERE t.id = $1", setup=OTHER + "{u}", reason=NO_FILTER,
                  change=f"{UPDATE}; UPDATE u SET v = 'new'"),
+    **{name: Case(f"SELECT t.v FROM {tables}", setup=OTHER + "{u}", reason=NO_FILTER) for name, tables in {
+        "indirect": "t LEFT JOIN u ON u.id = t.id WHERE t.id = $1",
+        "kept_left": "t LEFT JOIN u ON u.id = $1 AND t.id = $1",
+        "kept_right": "u RIGHT JOIN t ON u.id = $1 AND t.id = $1",
+        "full_join": "t FULL JOIN u ON u.id = t.id AND u.id = $1 AND t.id = $1"}.items()},
     "outer_row": Case("SELECT (SELECT min(v) FROM t x WHERE t.id = $1) FROM t WHERE id = $1", reason=NO_FILTER),
     "view": Case("SELECT v FROM u WHERE id = $1", setup="CREATE VIEW u AS TABLE t", reason="u is a view"),
     "materialized": Case("SELECT v FROM u WHERE id = $1", setup="CREATE MATERIALIZED VIEW u AS TABLE t",
@@ -92,17 +115,26 @@ REFUSED = {
     "keyword": Case("SELECT v || current_date FROM t WHERE id = $1", reason="depends on the time"),
     "literal": Case("SELECT v || 'today'::date FROM t WHERE id = $1", reason="depends on the time"),
     "parsed": Case("SELECT v || 'now'::text::date FROM t WHERE id = $1", reason="depends on the time"),
+    **{name: Case(f"SELECT concat(v, {value}) FROM t WHERE id = $1", reason="depends on the time") for name, value in {
+        "period": "tstzrange(NULL, NULL) && '[now,)'", "parsed_period": "'[now,)'::text::tstzrange",
+        "dollars": "$$now$$::text::timestamptz", "periods": "'{[2020-01-01,Tomorrow)}'::datemultirange",
+        "days": "'{yesterday}'::date[]", "joined": "'today10:00'::timestamp", "zone": "'10:00'::timetz"}.items()},
+    "age": Case("SELECT concat(v, age(at)) FROM t WHERE id = $1", setup=TIMES, reason="the function age()"),
+    "offset": Case("SELECT concat(v, at::time::timetz) FROM t WHERE id = $1", setup=TIMES, reason="function timetz()"),
     "sample": Case("SELECT v FROM t TABLESAMPLE system (100) WHERE id = $1", reason="TABLESAMPLE"),
     "writing": Case("UPDATE t SET id = id WHERE id = $1 RETURNING v", reason="changes rows"),
     "catalog": Case("SELECT to_json(t) FROM t WHERE id = $1", setup="ALTER TABLE t ADD c regclass[]",
                     reason="regclass"),
-    "column": Case("SELECT v FROM t WHERE n = $1", setup="ALTER TABLE t ADD n int DEFAULT 1", reason="t.n is missing"),
+    "column": Case("SELECT v FROM t WHERE n = $1", setup="ALTER TABLE t ADD n int DEFAULT 1",
+                   reason="'loomctl source trigger column column.t n'"),
+    "long_column": Case(f"SELECT v FROM t WHERE {LONG} = $1", setup=f"ALTER TABLE t ADD {LONG} int DEFAULT 1",
+                        reason="a trigger for t.nnn"),
     "condition": Case(setup=RETRIGGER("INSERT OR UPDATE OR DELETE", "WHEN (false)", "id"), reason=NO_TRIGGER),
     "columns": Case(setup=RETRIGGER("INSERT OR UPDATE OF id OR DELETE", "", "id"), reason=NO_TRIGGER),
     "events": Case(setup=RETRIGGER("INSERT OR DELETE", "", "id"), reason=NO_TRIGGER),
-    "replica": Case(setup="ALTER TABLE t ENABLE REPLICA TRIGGER loomcache_replica_row", reason=NO_TRIGGER),
-    "origin": Case(setup="ALTER TABLE t ENABLE TRIGGER loomcache_origin_row", reason=NO_TRIGGER),
-    "truncate": Case(setup="DROP TRIGGER loomcache_truncate_truncate ON t", reason=NO_TRIGGER),
+    "replica": Case(setup="ALTER TABLE t ENABLE REPLICA TRIGGER loomcache_replica$id_row", reason=NO_TRIGGER),
+    "origin": Case(setup="ALTER TABLE t ENABLE TRIGGER loomcache_origin$id_row", reason=NO_TRIGGER),
+    "truncate": Case(setup="DROP TRIGGER loomcache_truncate$id_truncate ON t", reason=NO_TRIGGER),
 }
 
 # Each change is one transaction, and sends no notification. With a reason, it leaves a schema that is refused.
@@ -121,12 +153,12 @@ MIGRATIONS = {
     "path": Case(change="CREATE SCHEMA moved; ALTER ROLE {name} SET search_path = moved; SET search_path = moved; "
                         "CREATE TABLE t AS SELECT 1 id, 'new' v; {t}", repair=""),
     "toggled": Case(change=f"ALTER TABLE t DISABLE TRIGGER USER; {UPDATE}; "
-                           "ALTER TABLE t ENABLE ALWAYS TRIGGER loomcache_toggled_row, "
-                           "ENABLE ALWAYS TRIGGER loomcache_toggled_truncate"),
-    "dropped": Case(change=f"DROP TRIGGER loomcache_dropped_row ON t; {UPDATE}", reason=NO_TRIGGER),
+                           "ALTER TABLE t ENABLE ALWAYS TRIGGER loomcache_toggled$id_row, "
+                           "ENABLE ALWAYS TRIGGER loomcache_toggled$id_truncate"),
+    "dropped": Case(change=f"DROP TRIGGER loomcache_dropped$id_row ON t; {UPDATE}", reason=NO_TRIGGER),
     "function": Case(reason=NO_TRIGGER, change="CREATE OR REPLACE FUNCTION loomcache_notify() RETURNS trigger LANGUAGE "
                      f"plpgsql SET search_path = pg_catalog, pg_temp AS 'BEGIN RETURN NULL; END'; {UPDATE}"),
-    "child": Case("SELECT min(v) FROM t WHERE id = $1", reason="u.id is missing", repair="{u}",
+    "child": Case("SELECT min(v) FROM t WHERE id = $1", reason="trigger child child.u id", repair="{u}",
                   change="CREATE TABLE u AS SELECT id, 'new' v FROM t; ALTER TABLE u INHERIT t"),
     "attached": Case(table=PARTITIONS, change="CREATE TABLE u AS SELECT id, 'new' v FROM t; "
                      "ALTER TABLE t DETACH PARTITION part; ALTER TABLE t ATTACH PARTITION u DEFAULT"),
@@ -134,6 +166,17 @@ MIGRATIONS = {
                     repair="INSERT INTO t VALUES (1)"),
     "policy": Case("SELECT coalesce(min(v), 'new') FROM t WHERE id = $1", reason="row-level security",
                    change="ALTER TABLE t ENABLE ROW LEVEL SECURITY", repair="ALTER ROLE {name} BYPASSRLS"),
+}
+
+# These changes affect every source, so they would hide the failure of another case in the same database.
+GLOBAL_MIGRATIONS = {
+    "timezone": Case("SELECT v || replace(to_char(at, 'HH24'), '09', 'new') FROM t WHERE id = $1", setup=TIMES,
+                     change="COPY (SELECT 'timezone = ''Asia/Tokyo''') TO PROGRAM 'cat >> postgresql.auto.conf'; "
+                            "SELECT pg_reload_conf()", repair=""),
+    "cast": Case("SELECT v || e::text FROM t WHERE id = $1", reason="the function f()", repair="DROP CAST (e AS text)",
+                 setup="CREATE TYPE e AS ENUM ('a'); ALTER TABLE t ADD e e DEFAULT 'a'; "
+                       "CREATE TABLE u AS SELECT 'new' v; CREATE FUNCTION f(e) RETURNS text RETURN (TABLE u)",
+                 change="CREATE CAST (e AS text) WITH FUNCTION f(e)"),
 }
 
 
@@ -156,8 +199,9 @@ class Schemas:
 
     def sql(self, name, text):
         case = self.cases[name]
-        triggers = {table: ctl(None, "source", "trigger", name, table, "id")[0].replace("BEGIN;", "").replace(
-            "COMMIT;", "") for table in "tu" if f"{{{table}}}" in text}
+        targets = {"t": ("t", "id"), "u": ("u", "id"), "parent": ("t", "parent"), "long": ("t", LONG)}
+        triggers = {key: ctl(None, "source", "trigger", name, *words)[0].replace("BEGIN;", "").replace("COMMIT;", "")
+                    for key, words in targets.items() if f"{{{key}}}" in text}
         self.database.sql(f'SET search_path = "{name}", public;' +
                           text.format(name=name, type=case.type, id=case.id, **triggers))
 
@@ -176,11 +220,11 @@ class Schemas:
                            "or use ttl instead of listen", limit_s=30)
 
 
-def in_groups(cases):
+def in_groups(cases, size=CASES_PER_TEST):
     names = list(cases)
     return pytest.mark.parametrize("cases", [
-        pytest.param({name: cases[name] for name in names[i:i + CASES_PER_TEST]}, id=names[i])
-        for i in range(0, len(names), CASES_PER_TEST)])
+        pytest.param({name: cases[name] for name in names[i:i + size]}, id=names[i])
+        for i in range(0, len(names), size)])
 
 
 @on(slow=(in_memory,), long=(replicated,), **NO_SYNC)
@@ -227,6 +271,12 @@ def run_migrations(scene, start_all, cases):
 @on(slow=(in_memory,), long=(replicated, cache_mode), **NO_SYNC)
 @in_groups(MIGRATIONS)
 def test_a_migration_is_noticed(scene, start_all, cases):
+    run_migrations(scene, start_all, cases)
+
+
+@on(slow=(in_memory,))
+@in_groups(GLOBAL_MIGRATIONS, size=1)
+def test_a_global_migration_is_noticed(scene, start_all, cases):
     run_migrations(scene, start_all, cases)
 
 

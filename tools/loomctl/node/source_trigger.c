@@ -29,15 +29,17 @@ static int sql_quote(const char *kind, struct loom_slice name, struct sql_name *
     return 0;
 }
 
-/* trigger_name() depends on the channel, so that one table can serve several sources. */
-static struct sql_name trigger_name(const char *channel, const char *suffix)
+/* trigger_name() depends on the channel and the column, so that one table can serve several sources
+ * and have several id columns. An underscore between the two would often be ambiguous. */
+static struct sql_name trigger_name(const char *channel, const char *column, const char *suffix)
 {
     char name[SQL_NAME_MAX + 1];
     struct sql_name quoted = {""};
 
-    if (snprintf(name, sizeof name, "%s_%s", channel, suffix) > SQL_NAME_MAX)
+    if (snprintf(name, sizeof name, "%s$%s_%s", channel, column, suffix) > SQL_NAME_MAX)
         snprintf(name, sizeof name, "loomcache_%016" PRIx64 "_%s",
-                 hash_key(channel, strlen(channel), 0, 0), suffix);
+                 hash_key(channel, strlen(channel), 0, hash_key(column, strlen(column), 0, 0)),
+                 suffix);
     sql_quote("trigger", slice_of_text(name), &quoted, NULL);
     return quoted;
 }
@@ -70,7 +72,7 @@ int source_print_trigger(struct link *link, const struct ctl_args *args, struct 
            "SET search_path = " PG_TRIGGER_SEARCH_PATH " AS $$%s$$;\n",
            column.text, schema.text, table.text, schema.text, pg_trigger_body);
     for (size_t i = 0; i < sizeof triggers / sizeof *triggers; i++) {
-        const struct sql_name name = trigger_name(channel_name, triggers[i][0]);
+        const struct sql_name name = trigger_name(channel_name, args->words[2], triggers[i][0]);
 
         printf("CREATE OR REPLACE TRIGGER %s AFTER %s ON %s%s\n"
                "    FOR EACH %s EXECUTE FUNCTION %sloomcache_notify(%s, %s);\n"
