@@ -20,7 +20,9 @@ void setting_error_redact(const char *message, char *ret, size_t bytes)
     const char *value = setting_error_value(message), *reason;
 
     if (value == NULL) {
-        snprintf(ret, bytes, "%s", message);
+        bool has_end = *message != '\0' && strchr(".?", message[strlen(message) - 1]) != NULL;
+
+        snprintf(ret, bytes, "%s%s", message, has_end ? "" : ".");
         return;
     }
     int head_bytes = (int)(value - message);
@@ -30,7 +32,7 @@ void setting_error_redact(const char *message, char *ret, size_t bytes)
         memmem(reason, strlen(reason), value, (size_t)(reason - value)) != NULL)
         reason = NULL;
     if (reason == NULL) reason = strstr(value, ": cannot load plugin ");
-    snprintf(ret, bytes, "%.*s%s", head_bytes, message,
+    snprintf(ret, bytes, "%.*s%s.", head_bytes, message,
              reason != NULL ? reason
                             : " has an unusable value (loomcache --check-config FILE shows why)");
 }

@@ -161,12 +161,14 @@ static void announce_delay(struct diagnosis *d) { disk_checks_announce_delay(d->
 static struct run run_begin(struct server *server, struct text *out)
 {
     text_add_bytes(out, &(char){DOCTOR_FORMAT}, 1);
-    return (struct run){
-        {server, 0, false, add_finding, add_property, update_trend, add_event, announce_delay},
-        out,
-        "",
-        0,
-        clock_boot_ms()};
+    const struct diagnosis d = {.server = server,
+                                .report = add_finding,
+                                .property = add_property,
+                                .trend = update_trend,
+                                .event = add_event,
+                                .announce_delay = announce_delay};
+
+    return (struct run){d, out, "", 0, clock_boot_ms()};
 }
 
 static struct diagnosis *run_select(struct run *run, const char *check)
@@ -277,9 +279,10 @@ static bool has_any_finding(struct loom_slice result)
 
 static size_t first_sentence_bytes(const char *text)
 {
-    const char *end = strstr(text, ". ");
+    size_t n = 0;
 
-    return end != NULL ? (size_t)(end - text) : strlen(text);
+    while (text[n] != '\0' && !(strchr(".?", text[n]) != NULL && text[n + 1] == ' ')) n++;
+    return n + (text[n] == '?');
 }
 
 /* record_missing() adds an event for each finding of `result` that `other` lacks. */

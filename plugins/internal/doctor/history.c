@@ -15,7 +15,7 @@
 #define KIND_START "start"
 #define KIND_STOP "stop"
 #define KIND_CRASH "crash"
-#define SAME_EVENT_MS 5000u /* Members that record the same text within this time saw one event. */
+#define SAME_EVENT_MS 2000u /* Members that record the same text within this time saw one event. */
 #define REPLY_EVENTS_MAX 500u
 
 /* ---- the list -------------------------------------------------------------------------------- */
@@ -217,6 +217,8 @@ static void reply_merged(struct reply *reply, struct merged_event *first, struct
     const char *nodes[HISTORY_EVENTS_MAX];
     size_t n = 0;
 
+    /* Members start, stop and crash on their own, even if the text is the same. */
+    if (option_lists_word(KIND_START "," KIND_STOP "," KIND_CRASH, event->kind)) end = first + 1;
     for (struct merged_event *m = first;
          m < end && m->event.unix_ms + SAME_EVENT_MS >= event->unix_ms && n < HISTORY_EVENTS_MAX;
          m++) {

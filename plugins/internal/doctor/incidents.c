@@ -35,6 +35,9 @@ static bool selects_plugin(const char *change)
  * setting has one event for its command, with the session, and one for each effect. */
 static const char *kind_of_change(const struct audit_event *event)
 {
+    /* loomctl and the console also send these commands to read. */
+    if (event->kind == AUDIT_COMMAND && strncmp(event->message, "loom.", strlen("loom.")) == 0)
+        return NULL;
     if (event->kind == AUDIT_COMMAND || (event->kind == AUDIT_MEMBER && event->session != NULL))
         return event->outcome == AUDIT_ACCEPTED && !event->is_ordinary ? "command" : NULL;
     if (event->kind == AUDIT_USER) return event->outcome == AUDIT_DONE ? "users" : NULL;
@@ -56,7 +59,7 @@ void incidents_audited(struct server *server, const struct audit_event *event)
         __atomic_fetch_add(&doctor->n_failed_logins, 1, __ATOMIC_RELAXED);
     if (kind == NULL) return;
     if (event->outcome == AUDIT_ACCEPTED)
-        snprintf(text, sizeof text, "%.130s was sent by %.*s from %s", event->message,
+        snprintf(text, sizeof text, "%.130s, by the user %.*s at %s", event->message,
                  (int)MIN(event->user.len, 40), event->user.len > 0 ? event->user.data : "",
                  event->from);
     else

@@ -59,8 +59,7 @@ static void note_error(const char *message)
     char redacted[FINDING_TEXT_BYTES / 2];
 
     setting_error_redact(message, redacted, sizeof redacted);
-    note_result(FINDING_BAD, "restart would fail: %s. Correct that before the node stops",
-                redacted);
+    note_result(FINDING_BAD, "restart would fail: %s Correct that before the node stops", redacted);
 }
 
 /* ---- the watched files ----------------------------------------------------------------------- */

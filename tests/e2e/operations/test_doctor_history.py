@@ -36,7 +36,7 @@ def test_changes_are_in_the_history_of_every_tool(start_all):
     assert event(nodes[-1], "setting", "server.max_clients = 77")["level"] == "note"
     until(lambda: len({name for one in history(nodes[-1]) if one["text"] == "eviction.policy = sieve"
                        and one["kind"] == "swap" for name in one["nodes"]}) == len(nodes), "the swap on all nodes")
-    event(nodes[-1], "command", "flushall was sent by default from 127.0.0.1:")
+    event(nodes[-1], "command", "flushall, by the user default at 127.0.0.1:")
     assert len({name for one in history(nodes[0], "--local") for name in one["nodes"]}) == 1
     assert history(nodes[0])[0]["kind"] == "start"
     printed = ctl(nodes[0], "history")[0]
@@ -88,6 +88,7 @@ def test_the_members_count_the_restarts_of_a_node_without_a_disk(scene, mode):
 def test_a_failover_is_in_the_history(scene):
     cluster = Cluster(scene).start_all()
     lead(cluster.calm(), 2)
+    healthy(cluster.nodes[0])
     first, won = cluster.nodes[0], event(cluster.nodes[0], "election", "node-3 was elected leader of group 0")
     assert won["nodes"] == ["node-3"]
     cluster.kill(2)
