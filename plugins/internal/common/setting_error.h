@@ -5,8 +5,9 @@
 
 #include <stddef.h>
 
-/* setting_error_redact() copies a message as a sentence, without the value in "[section] key = value: reason". It
- * keeps the reason only if that is known not to repeat the value, except as a plugin's file. */
+/* setting_error_redact() copies a message as a sentence, without the value in "[section] key =
+ * value: reason". It keeps the reason only if that is known not to repeat the value, except as a
+ * plugin's file. */
 void setting_error_redact(const char *message, char *ret, size_t bytes);
 
 #endif

@@ -1,6 +1,5 @@
 /* This file has the health checks of the disk, the data directory and snapshots. A full or stalled
  * disk and a lost WAL change the status of the health probes, so statistics.c reports them. */
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -179,40 +178,50 @@ static void scrub_wal(struct diagnosis *d, const struct wal_node *w)
                   error.text);
 }
 
-/* The node keeps its files open, so it does not notice a chown or a chmod. */
-static bool check_permissions(struct diagnosis *d, const char *path)
+struct permission_check {
+    const char *dir;
+    char path[PATH_MAX]; /* The path that was tried last. */
+    int cause;           /* Its errno, or 0. */
+    size_t n_files;
+};
+
+static int try_file(void *arg, const char *name)
 {
-    DIR *dir = faccessat(AT_FDCWD, path, W_OK | X_OK, AT_EACCESS) == 0 ? opendir(path) : NULL;
-    const char *denied = dir == NULL && errno != EMFILE && errno != ENFILE ? "" : NULL;
-    int cause = errno;
-    const struct dirent *entry;
+    struct permission_check *c = arg;
+    const char *ending = strrchr(name, '.');
+    bool is_written = strcmp(name, "lock") == 0 || (ending != NULL && strcmp(ending, ".dat") == 0);
 
-    for (size_t n = 0; dir != NULL && denied == NULL && n < FILES_MAX && (entry = readdir(dir));
-         n++) {
-        const char *name = entry->d_name, *ending = strrchr(name, '.');
-        bool is_written = strcmp(name, "lock") == 0 || (ending && strcmp(ending, ".dat") == 0);
-        bool is_read = strcmp(name, "node") == 0 || strcmp(name, "cluster") == 0 ||
-                       strncmp(name, "snapshot-", strlen("snapshot-")) == 0;
+    if (!is_written && strcmp(name, "node") != 0 && strcmp(name, "cluster") != 0 &&
+        strncmp(name, "snapshot-", strlen("snapshot-")) != 0)
+        return 0;
+    snprintf(c->path, sizeof c->path, "%s/%s", c->dir, name);
+    if (faccessat(AT_FDCWD, c->path, R_OK | (is_written ? W_OK : 0), AT_EACCESS) != 0 &&
+        errno != ENOENT)
+        c->cause = errno;
+    return c->cause != 0 || ++c->n_files == FILES_MAX;
+}
 
-        if ((is_written || is_read) &&
-            faccessat(dirfd(dir), name, R_OK | (is_written ? W_OK : 0), AT_EACCESS) != 0 &&
-            (cause = errno) != ENOENT)
-            denied = name;
-    }
-    if (denied != NULL)
+/* The node keeps its files open, so it does not notice a chown or a chmod. */
+static bool check_permissions(struct diagnosis *d, const struct wal_node *w)
+{
+    struct permission_check c = {.dir = w->dir};
+
+    snprintf(c.path, sizeof c.path, "%s", w->dir);
+    if (faccessat(AT_FDCWD, c.path, R_OK | W_OK | X_OK, AT_EACCESS) != 0) c.cause = errno;
+    else w->disk->ops->list(w->disk, w->dir, try_file, &c);
+    if (c.cause != 0)
         d->report(d, FINDING_BAD, NULL,
-                  "restart would fail: cannot use %s/%s in persistence.dir: %s. Restore its owner, "
-                  "its mode or its mount",
-                  path, denied, strerror(cause));
-    if (dir != NULL) closedir(dir);
-    return denied == NULL;
+                  "restart would fail: cannot use %s (persistence.dir): %s. Restore its owner, its "
+                  "mode or its mount",
+                  c.path, strerror(c.cause));
+    return c.cause == 0;
 }
 
 static void check_data_files(struct diagnosis *d)
 {
     struct wal_node *w = checked_node(d);
 
-    if (w == NULL || !check_permissions(d, w->dir)) return;
+    if (w == NULL || !check_permissions(d, w)) return;
     check_state_files(d, w);
     check_newest_snapshot(d, w);
     scrub_wal(d, w);
