@@ -197,7 +197,12 @@ void pg_run_batch(void *self, void *worker, struct loom_source_batch *batch, boo
     /* An older session may have another search_path or server than the listener has verified. */
     uint64_t n_subscriptions = call.options->n_subscriptions;
 
-    if (call.worker->n_subscriptions != n_subscriptions) pg_disconnect(connection);
+    if (call.worker->n_subscriptions != n_subscriptions) {
+        pg_disconnect(connection);
+        pthread_mutex_lock(&call.options->proof_lock);
+        call.worker->schema.proof = call.options->proof;
+        pthread_mutex_unlock(&call.options->proof_lock);
+    }
     call.worker->n_subscriptions = n_subscriptions;
     connection->on_wait = while_waiting;
     connection->on_wait_arg = &call;

@@ -15,7 +15,7 @@ struct pg_row {
 };
 
 struct pg_call {
-    const struct pg_options *options;
+    struct pg_options *options;
     struct pg_worker *worker;
     struct pg_connection *connection;
     struct loom_source_batch *batch;
@@ -25,6 +25,7 @@ struct pg_call {
     bool lacks_memory;    /* True if the host has refused the memory of libpq's buffers. */
     bool has_dropped_row; /* True if a row has failed for that reason, and has ended the session. */
     bool has_large_buffers;
+    bool needs_digest; /* True if the schema must still be compared with the listener's proof. */
     struct pg_row *rows;
     uint32_t n_unfinished;
     uint64_t end_ms, flushed_ms; /* These are times of monotonic_now_ms(). */

@@ -62,6 +62,13 @@ bool pg_send(struct pg_connection *connection, const char *sql, const char *cons
            fail_as_lost(connection);
 }
 
+bool pg_send_prepared(struct pg_connection *connection, const char *name, int n_parameters,
+                      const char *const *parameters)
+{
+    return PQsendQueryPrepared(connection->conn, name, n_parameters, parameters, NULL, NULL, 0) ||
+           fail_as_lost(connection);
+}
+
 bool pg_send_row(struct pg_connection *connection, enum pg_statement statement,
                  const struct loom_source_row *row)
 {
@@ -131,8 +138,8 @@ PGresult *pg_next_result(struct pg_connection *connection)
     return NULL;
 }
 
-/* finish_requests() waits for the queued requests, and returns the result of the last one. */
-static PGresult *finish_requests(struct pg_connection *connection, const char *action)
+/* pg_finish_queries() waits for the queued requests, and returns the result of the last one. */
+PGresult *pg_finish_queries(struct pg_connection *connection, const char *action)
 {
     PGresult *last = NULL, *result;
     bool has_failed = false;
@@ -162,16 +169,7 @@ static PGresult *finish_requests(struct pg_connection *connection, const char *a
 PGresult *pg_query(struct pg_connection *connection, const char *action, const char *sql,
                    const char *const *parameters)
 {
-    return pg_send(connection, sql, parameters) ? finish_requests(connection, action) : NULL;
-}
-
-PGresult *pg_query_prepared(struct pg_connection *connection, const char *action, const char *name,
-                            int n_parameters, const char *const *parameters)
-{
-    if (PQsendQueryPrepared(connection->conn, name, n_parameters, parameters, NULL, NULL, 0))
-        return finish_requests(connection, action);
-    fail_as_lost(connection);
-    return NULL;
+    return pg_send(connection, sql, parameters) ? pg_finish_queries(connection, action) : NULL;
 }
 
 static PGresult *query_with_number(struct pg_connection *connection, const char *action,
@@ -249,7 +247,7 @@ bool pg_prepare(struct pg_connection *connection, enum pg_statement statement, c
                        signatures[statement].types) ||
         !PQsendDescribePrepared(connection->conn, name))
         return fail_as_lost(connection);
-    PGresult *description = finish_requests(connection, action);
+    PGresult *description = pg_finish_queries(connection, action);
 
     if (description == NULL) return false;
     prepared->exists = adopt_description(connection, statement, sql, description, action);
@@ -310,7 +308,7 @@ void pg_disconnect(struct pg_connection *connection)
 {
     PQfinish(connection->conn);
     connection->conn = NULL;
-    connection->is_broken = false;
+    connection->is_broken = connection->has_digest = false;
     connection->statement_timeout_ms = 0;
     memset(connection->prepared, 0, sizeof connection->prepared);
 }

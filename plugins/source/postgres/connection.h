@@ -29,6 +29,7 @@ struct pg_connection {
     PGconn *conn;
     struct pg_connector *connector; /* The attempt to connect that is in progress, or NULL. */
     struct pg_prepared prepared[PG_N_STATEMENTS];
+    bool has_digest;                    /* True after pg_prepare_digest(). */
     uint32_t statement_timeout_ms;      /* The setting of the session, or 0. */
     uint64_t connected_ms, deadline_ms; /* These are times of monotonic_now_ms(). */
     /* Unless it is NULL, on_wait(on_wait_arg) is called before each wait for a result, and at least
@@ -56,12 +57,14 @@ bool pg_prepare(struct pg_connection *connection, enum pg_statement statement, c
  * `parameters` is NULL or ends with NULL. `action` follows the word "cannot" in the message. */
 PGresult *pg_query(struct pg_connection *connection, const char *action, const char *sql,
                    const char *const *parameters);
-/* pg_query_prepared() is pg_query() for a statement that the SQL command PREPARE has named. */
-PGresult *pg_query_prepared(struct pg_connection *connection, const char *action, const char *name,
-                            int n_parameters, const char *const *parameters);
+/* pg_finish_queries() is the rest of pg_query() after pg_send(). It returns the last result. */
+PGresult *pg_finish_queries(struct pg_connection *connection, const char *action);
 
 /* pg_send() queues a statement, with parameters as for pg_query(). It produces one result. */
 bool pg_send(struct pg_connection *connection, const char *sql, const char *const *parameters);
+/* pg_send_prepared() is pg_send() for a statement that the SQL command PREPARE has named. */
+bool pg_send_prepared(struct pg_connection *connection, const char *name, int n_parameters,
+                      const char *const *parameters);
 /* pg_send_row() queues one execution of a prepared statement, which produces one result. The server
  * sends that result without waiting for the next statement. */
 bool pg_send_row(struct pg_connection *connection, enum pg_statement statement,

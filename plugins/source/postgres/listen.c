@@ -1,6 +1,7 @@
 /* This file implements listen() with LISTEN and NOTIFY. The subscription is the session: the worker
  * has a connection between two calls only if it has subscribed, has verified that every change of a
  * result of `load` causes a notification with its id, and has lost nothing since. */
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -14,10 +15,10 @@
 #define REFUSAL_STEP_MS 250
 #define REFUSAL_MAX_MS 5000
 
-/* The queries of the catalog use its indexes, and the heartbeat is planned only once. */
+/* The queries of the catalog use its indexes, and are planned only once. */
 static const char settings_sql[] =
-    "SELECT set_config('enable_seqscan', 'off', false), set_config('jit', 'off', false), "
-    "  set_config('plan_cache_mode', 'force_generic_plan', false)";
+    "SELECT set_config('enable_seqscan', 'off', true), set_config('jit', 'off', true), "
+    "  set_config('plan_cache_mode', 'force_generic_plan', true)";
 
 /* PostgreSQL keeps the body of such a function as a parse tree, in which all names are resolved. */
 static const char definition_sql[] =
@@ -32,10 +33,13 @@ static const char analysis_sql[] =
     "  FROM regexp_matches(tree, ' :(?:funcid|opfuncid|aggfnoid|winfnoid) ([0-9]+)', 'g') m), "
     "ARRAY(SELECT DISTINCT m[1] "
     "  FROM regexp_matches(tree, ' :(?:var|const|result|funcresult)type ([0-9]+)', 'g') m), "
-    /* A literal such as 'now' appears in the tree only as a value of one of these types. A digit
-     * ends the word, as in 'today10:00'. */
-    "ARRAY(SELECT DISTINCT m[1] FROM regexp_matches(tree, ' :(?:const|result)type ([0-9]+)', 'g') m"
-    "  WHERE $1 ~* '(?<![a-z]_?)(now|today|tomorrow|yesterday)(?!_?[a-z])'), "
+    /* The word 'now' can be parsed from any value by a cast through text, which is the only node
+     * with these two fields in a row. As a literal, it appears in the tree only as a constant. A
+     * digit ends it, as in 'today10:00'. Quotes can split it, and escapes can hide it. */
+    "ARRAY(SELECT m[1] FROM regexp_matches(tree, ' :resulttype ([0-9]+) :resultcollid ', 'g') m "
+    "  UNION SELECT m[1] FROM regexp_matches(tree, ' :consttype ([0-9]+)', 'g') m "
+    "  WHERE $1 || regexp_replace($1, $$\"|'(\\s|--[^\\n]*)*'$$, '', 'g') ~* "
+    "    $$(?<![a-z]_?)(now|today|tomorrow|yesterday)(?!_?[a-z])|\\\\|&'$$), "
     "CASE WHEN tree ~ ' :commandType (?!1 )' THEN 'changes rows' "
     /* A timetz (1266) that is parsed without an offset gets that of the current date. */
     "  WHEN tree ~ '[{]SQLVALUEFUNCTION :| :(const|result)type 1266 ' "
@@ -50,20 +54,21 @@ static const char analysis_sql[] =
     ")(EXPR)?$') END "
     "FROM (SELECT prosqlbody::text FROM pg_proc "
     "  WHERE proname = 'loomcache_load' AND pronamespace = pg_my_temp_schema()) body (tree)";
-enum { ANALYSIS_TREE, ANALYSIS_FUNCTIONS, ANALYSIS_TYPES, ANALYSIS_SUSPECTS, ANALYSIS_FAULT };
+enum { ANALYSIS_TREE, ANALYSIS_FUNCTIONS, ANALYSIS_TYPES, ANALYSIS_PARSED, ANALYSIS_FAULT };
 
-/* This is the beginning of the next two queries. The parameters are the channel, the channel of the
+/* This begins the queries of the catalog. The parameters are the channel, the channel of the
  * heartbeat, the filters, functions and types of `load`, the body of the trigger function, the
- * types as which a literal such as 'now' may be parsed, and the name of the source.
- * Objects that are built in have ids below 16384. */
-static const char objects_sql[] =
-    "(text, text, json, oid[], oid[], text, oid[], text) AS WITH RECURSIVE "
+ * types as which 'now' may be parsed, and the name of the source. */
+#define BEGINNING_SQL "(text, text, json, oid[], oid[], text, oid[], text) AS WITH RECURSIVE "
+
+/* Objects that are built in have ids below 16384. */
+static const char objects_sql[] = BEGINNING_SQL
     "filters AS (SELECT f.*, attname, atttypid, (SELECT proname FROM pg_proc "
     "    WHERE oid = op AND op < 16384) AS op_name "
     "  FROM json_to_recordset($3) f (rel oid, attno int2, op oid, coll oid, param oid) "
     /* A trigger does not see the value of a virtual column. */
-    "  LEFT JOIN pg_attribute ON attrelid = rel AND attnum = attno AND attno > 0 "
-    "    AND attgenerated <> 'v'), "
+    "  LEFT JOIN LATERAL (SELECT attname, atttypid FROM pg_attribute WHERE attrelid = rel "
+    "    AND attnum = attno AND attno > 0 AND attgenerated <> 'v' OFFSET 0) a ON true), "
     /* A table includes its partitions and its children. */
     "family (rel, id_column, link) AS (SELECT rel, attname, NULL::text FROM filters UNION "
     "  SELECT inhrelid, id_column, i.xmin::text FROM family, "
@@ -110,7 +115,8 @@ static const char faults_sql[] =
     "(date|timestamp(tz)?|interval)_(pl|mi|eq|ne|[lg][te])_(date|timestamp(tz)?|interval)|"
     "date_(add|subtract)|to_(date|timestamp)|make_timestamptz|overlaps|generate_series)$' "
     "    OR oid = 1388 END "
-    "  UNION ALL SELECT 4, 'it depends on the time through a literal such as ''now''. Remove it' "
+    "  UNION ALL SELECT 4, 'it parses text as a date, which depends on the time if the text is "
+    "''now''. Use to_date() or to_timestamp()' "
     "  FROM types WHERE is_suspect AND id IN (1082, 1083, 1114, 1184, 1266) "
     "  UNION ALL SELECT 4, format('a value of the type %s can change without its row. Remove it', "
     "    id::regtype) FROM types WHERE id < 16384 AND id::regtype::text ~ '^(reg|aclitem)' "
@@ -140,14 +146,37 @@ static const char faults_sql[] =
     "    '--channel ' || nullif($1, 'loomcache_' || $8)) words) "
     "SELECT reason FROM faults ORDER BY rank, reason LIMIT 1";
 
-/* The result is a digest of everything that the analysis and the faults depend on, including the
- * objects that could take over a name. Each change of a catalog row gives it a new xmin, so the
- * digest also shows a change that was undone between two heartbeats. */
-static const char heartbeat_sql[] =
-    "states (state) AS (SELECT state FROM triggers "
-    "  UNION ALL SELECT concat_ws(' ', rel, xmin, link, pg_table_is_visible(rel), "
-    "    row_security_active(rel), (SELECT xmin FROM pg_namespace WHERE oid = relnamespace)) "
-    "  FROM tables "
+#define DIGEST_OF(rows)                                                                            \
+    "(SELECT sha256(convert_to(string_agg(state, ',' ORDER BY state), 'UTF8')) FROM " rows ")"
+
+/* These states can change and return without a trace: the settings, and the objects that could join
+ * a table or take over a name. Each batch of loads reads them, so they do without objects_sql. */
+#define TRANSIENT_SQL                                                                              \
+    "members (rel, link) AS (SELECT rel, '' FROM json_to_recordset($3) f (rel oid) UNION ALL "     \
+    "  SELECT inhrelid, i.xmin::text FROM members, "                                               \
+    "  LATERAL (SELECT xmin, inhrelid FROM pg_inherits WHERE inhparent = rel OFFSET 0) i), "       \
+    "transient (state) AS (SELECT concat_ws(' ', rel, link, pg_table_is_visible(rel), "            \
+    "    row_security_active(rel)) FROM members "                                                  \
+    "  UNION ALL SELECT id::text FROM unnest($5) id WHERE pg_type_is_visible(id) "                 \
+    "  UNION ALL SELECT concat_ws(' ', oid, xmin) FROM pg_proc "                                   \
+    "    WHERE proname = ANY (ARRAY(SELECT proname FROM pg_proc WHERE oid = ANY ($4))) "           \
+    "  UNION ALL SELECT concat_ws(' ', oid, xmin) FROM pg_operator WHERE oid >= 16384 "            \
+    "  UNION ALL SELECT concat_ws(' ', oid, xmin) FROM pg_cast WHERE oid >= 16384 "                \
+    "  UNION ALL SELECT name FROM unnest(current_schemas(false)) name WHERE name !~ '^pg_temp' "   \
+    "  UNION ALL SELECT name || current_setting(name) FROM unnest('{search_path, TimeZone, "       \
+    "    DateStyle, IntervalStyle, timezone_abbreviations, extra_float_digits, bytea_output, "     \
+    "    lc_monetary, lc_numeric, lc_time}'::text[]) name) "
+
+static const char transient_sql[] = "PREPARE transient " BEGINNING_SQL TRANSIENT_SQL
+                                    "SELECT encode(" DIGEST_OF("transient") ", 'hex')";
+
+/* The result is a digest of everything that the analysis and the faults depend on, and then the
+ * result of transient_sql. Each change of a catalog row gives it a new xmin, so the first digest
+ * also shows a change that was undone between two heartbeats. */
+static const char heartbeat_sql[] = TRANSIENT_SQL
+    ", states (state) AS (TABLE transient UNION ALL SELECT state FROM triggers "
+    "  UNION ALL SELECT concat_ws(' ', rel, xmin, "
+    "    (SELECT xmin FROM pg_namespace WHERE oid = relnamespace)) FROM tables "
     "  UNION ALL SELECT concat_ws(' ', attrelid, attnum, xmin) FROM pg_attribute WHERE attnum > 0 "
     "    AND attrelid = ANY (ARRAY(SELECT rel FROM filters UNION "
     "      SELECT (SELECT typrelid FROM pg_type WHERE oid = id) FROM types)) "
@@ -155,25 +184,20 @@ static const char heartbeat_sql[] =
     "    WHERE enumtypid = ANY (ARRAY(SELECT id FROM types)) "
     "  UNION ALL SELECT concat_ws(' ', oid, xmin) FROM pg_proc "
     "    WHERE proname = ANY (ARRAY(SELECT proname FROM functions)) "
-    "  UNION ALL SELECT concat_ws(' ', oid, xmin) FROM pg_operator WHERE oid >= 16384 "
-    "  UNION ALL SELECT concat_ws(' ', oid, xmin) FROM pg_cast WHERE oid >= 16384 "
-    "  UNION ALL SELECT current_schemas(false)::text "
-    "  UNION ALL SELECT name || current_setting(name) FROM unnest('{TimeZone, DateStyle, "
-    "    IntervalStyle, timezone_abbreviations, extra_float_digits, bytea_output, lc_monetary, "
-    "    lc_numeric, lc_time}'::text[]) name "
     /* These settings apply to each new session, but not to this one. */
     "  UNION ALL SELECT xmin::text FROM pg_db_role_setting "
     "    WHERE setrole IN (0, (SELECT oid FROM pg_roles WHERE rolname = session_user)) AND "
     "    setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))) "
-    "SELECT encode(sha256(convert_to(string_agg(state, ',' ORDER BY state), 'UTF8')), 'hex'), "
-    "  pg_notify($2, '') FROM states";
+    "SELECT encode(" DIGEST_OF("states") ", 'hex'), encode(" DIGEST_OF(
+        "transient") ", 'hex'), "
+                     "  pg_notify($2, '')";
 
 struct pg_listener {
     struct pg_options *options;
     struct pg_schema *schema;
     struct pg_connection *connection;
     struct loom_source_changes *changes;
-    char channel[PG_CHANNEL_MAX_BYTES + 1], heartbeat_channel[PG_CHANNEL_MAX_BYTES + 1];
+    char heartbeat_channel[PG_CHANNEL_MAX_BYTES + 1];
     uint64_t n_changes;
     bool has_heartbeat; /* True if the notification of this call's heartbeat has arrived. */
     bool is_altered;    /* True if the catalog has changed, which can change any row silently. */
@@ -205,7 +229,7 @@ static void drain_notifications(void *arg)
     uint64_t began_ms = monotonic_now_ms(), n_before = listener->n_changes;
 
     for (PGnotify *notification; (notification = PQnotifies(connection->conn)) != NULL;) {
-        if (strcmp(notification->relname, listener->channel) != 0)
+        if (strcmp(notification->relname, listener->schema->proof.channel) != 0)
             listener->has_heartbeat |= notification->be_pid == PQbackendPID(connection->conn);
         else if (++listener->n_changes <= REPORTS_MAX) report_change(listener, notification->extra);
         PQfreemem(notification);
@@ -249,12 +273,34 @@ static bool refuse_schema(struct pg_listener *listener, const char *reason)
     return pg_fail(listener->connection, "%s", schema->refusal);
 }
 
+static bool copy_oids(const PGresult *analysis, int column, char ret[PG_OIDS_BYTES])
+{
+    return snprintf(ret, PG_OIDS_BYTES, "%s", PQgetvalue(analysis, 0, column)) < PG_OIDS_BYTES;
+}
+
+static bool adopt_analysis(struct pg_listener *listener, const PGresult *analysis)
+{
+    struct pg_proof *proof = &listener->schema->proof;
+    char reason[PG_MESSAGE_BYTES];
+
+    if (!PQgetisnull(analysis, 0, ANALYSIS_FAULT)) {
+        snprintf(reason, sizeof reason, "it %s. Use a plain SELECT",
+                 PQgetvalue(analysis, 0, ANALYSIS_FAULT));
+        return refuse_schema(listener, reason);
+    }
+    if (!copy_oids(analysis, ANALYSIS_FUNCTIONS, proof->functions) ||
+        !copy_oids(analysis, ANALYSIS_TYPES, proof->types) ||
+        !copy_oids(analysis, ANALYSIS_PARSED, proof->parsed_types))
+        return refuse_schema(listener, "it uses too many functions or types. Use at most 180");
+    return pg_tree_filters(PQgetvalue(analysis, 0, ANALYSIS_TREE), proof->filters) ||
+           refuse_schema(listener, "it reads too many tables. Read at most 40");
+}
+
 /* analyze_load() must run in a transaction, whose rollback removes the function. */
 static bool analyze_load(struct pg_listener *listener)
 {
     static const char action[] = "analyze 'load'";
     struct pg_connection *connection = listener->connection;
-    struct pg_schema *schema = listener->schema;
     PGresult *definition = pg_query(connection, action, definition_sql, NULL);
     bool is_defined = definition != NULL && PQntuples(definition) == 1 &&
                       run_statement(connection, action, PQgetvalue(definition, 0, 0));
@@ -273,17 +319,13 @@ static bool analyze_load(struct pg_listener *listener)
 
     if (literals == NULL) return pg_fail(connection, "out of memory");
     pg_sql_blank_tokens(literals);
-    PQclear(schema->analysis);
-    schema->analysis = pg_query(connection, action, analysis_sql, (const char *[]){literals, NULL});
+    PGresult *analysis =
+        pg_query(connection, action, analysis_sql, (const char *[]){literals, NULL});
+    bool is_adopted = analysis != NULL && adopt_analysis(listener, analysis);
+
     free(literals);
-    if (schema->analysis == NULL) return false;
-    if (!PQgetisnull(schema->analysis, 0, ANALYSIS_FAULT)) {
-        snprintf(reason, sizeof reason, "it %s. Use a plain SELECT",
-                 PQgetvalue(schema->analysis, 0, ANALYSIS_FAULT));
-        return refuse_schema(listener, reason);
-    }
-    return pg_tree_filters(PQgetvalue(schema->analysis, 0, ANALYSIS_TREE), schema->filters) ||
-           refuse_schema(listener, "it reads too many tables. Read at most 40");
+    PQclear(analysis);
+    return is_adopted;
 }
 
 static bool prepare_catalog_query(struct pg_connection *connection, const char *name,
@@ -295,20 +337,36 @@ static bool prepare_catalog_query(struct pg_connection *connection, const char *
     return run_statement(connection, "read the catalog", sql);
 }
 
+bool pg_prepare_digest(struct pg_connection *connection)
+{
+    connection->has_digest =
+        connection->has_digest || run_statement(connection, "read the catalog", transient_sql);
+    return connection->has_digest;
+}
+
+static bool send_catalog_query(struct pg_connection *connection, const char *name,
+                               const struct pg_proof *proof, const char *heartbeat_channel,
+                               const char *source)
+{
+    const char *const parameters[] = {
+        proof->channel, heartbeat_channel, proof->filters,      proof->functions,
+        proof->types,   pg_trigger_body,   proof->parsed_types, source};
+
+    return pg_send(connection, settings_sql, NULL) &&
+           pg_send_prepared(connection, name, sizeof parameters / sizeof *parameters, parameters);
+}
+
+bool pg_send_digest(struct pg_connection *connection, const struct pg_proof *proof)
+{
+    return send_catalog_query(connection, "transient", proof, "", "");
+}
+
 static PGresult *query_catalog(const struct pg_listener *listener, const char *name)
 {
-    const struct pg_schema *schema = listener->schema;
-    const char *const parameters[] = {listener->channel,
-                                      listener->heartbeat_channel,
-                                      schema->filters,
-                                      PQgetvalue(schema->analysis, 0, ANALYSIS_FUNCTIONS),
-                                      PQgetvalue(schema->analysis, 0, ANALYSIS_TYPES),
-                                      pg_trigger_body,
-                                      PQgetvalue(schema->analysis, 0, ANALYSIS_SUSPECTS),
-                                      listener->options->section_name};
-
-    return pg_query_prepared(listener->connection, "read the catalog", name,
-                             sizeof parameters / sizeof *parameters, parameters);
+    if (!send_catalog_query(listener->connection, name, &listener->schema->proof,
+                            listener->heartbeat_channel, listener->options->section_name))
+        return NULL;
+    return pg_finish_queries(listener->connection, "read the catalog");
 }
 
 static bool check_faults(struct pg_listener *listener)
@@ -330,7 +388,8 @@ static bool check_digest(struct pg_listener *listener)
     if (result == NULL) return false;
     bool is_same = *known == '\0' || strcmp(known, PQgetvalue(result, 0, 0)) == 0;
 
-    snprintf(known, sizeof listener->schema->digest, "%s", PQgetvalue(result, 0, 0));
+    snprintf(known, PG_DIGEST_BYTES, "%s", PQgetvalue(result, 0, 0));
+    snprintf(listener->schema->proof.digest, PG_DIGEST_BYTES, "%s", PQgetvalue(result, 0, 1));
     PQclear(result);
     listener->is_altered |= !is_same;
     return is_same || pg_fail(listener->connection, "the schema keeps changing, so a change may "
@@ -345,8 +404,7 @@ static bool verify_schema(struct pg_listener *listener)
     struct pg_connection *connection = listener->connection;
 
     listener->schema->digest[0] = '\0';
-    return run_statement(connection, action, settings_sql) &&
-           prepare_catalog_query(connection, "heartbeat", heartbeat_sql) &&
+    return prepare_catalog_query(connection, "heartbeat", heartbeat_sql) &&
            prepare_catalog_query(connection, "faults", faults_sql) &&
            run_statement(connection, action, "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE") &&
            analyze_load(listener) && check_digest(listener) && check_faults(listener) &&
@@ -398,9 +456,12 @@ static bool subscribe(struct pg_listener *listener)
         !pg_set_statement_timeout(connection, listener->changes->timeout_ms) ||
         !pg_prepare(connection, PG_LOAD, listener->options->sql[PG_LOAD]) ||
         !verify_schema(listener) || !listen_on_channel(connection, listener->heartbeat_channel) ||
-        !listen_on_channel(connection, listener->channel))
+        !listen_on_channel(connection, listener->schema->proof.channel))
         return false;
     listener->schema->pause_ms = 0;
+    pthread_mutex_lock(&listener->options->proof_lock);
+    listener->options->proof = listener->schema->proof;
+    pthread_mutex_unlock(&listener->options->proof_lock);
     listener->options->is_subscribed = true;
     listener->options->n_subscriptions++;
     return true;
@@ -434,7 +495,7 @@ static bool run_heartbeat(struct pg_listener *listener)
 static bool notify_all_rows(struct pg_listener *listener)
 {
     PGresult *result = pg_query(listener->connection, "notify", "SELECT pg_notify($1, '')",
-                                (const char *[]){listener->channel, NULL});
+                                (const char *[]){listener->schema->proof.channel, NULL});
 
     bool has_succeeded = result != NULL;
 
@@ -452,7 +513,8 @@ void pg_listen(void *self, void *worker, struct loom_source_changes *changes)
                                    .changes = changes};
     bool is_default = *options->channel == '\0';
 
-    if (snprintf(listener.channel, sizeof listener.channel, "%s%s", is_default ? "loomcache_" : "",
+    if (snprintf(listener.schema->proof.channel, PG_CHANNEL_MAX_BYTES + 1, "%s%s",
+                 is_default ? "loomcache_" : "",
                  is_default ? options->section_name : options->channel) > PG_CHANNEL_MAX_BYTES) {
         changes->failed(changes, "the name of the section is too long for a channel of PostgreSQL. "
                                  "Set the option 'channel'");
@@ -461,8 +523,10 @@ void pg_listen(void *self, void *worker, struct loom_source_changes *changes)
     connection->deadline_ms = monotonic_now_ms() + changes->timeout_ms;
     connection->on_wait = drain_notifications;
     connection->on_wait_arg = &listener;
-    bool has_succeeded =
-        changes->is_heartbeat ? run_heartbeat(&listener) : await_changes(&listener);
+    listener.is_altered =
+        changes->is_heartbeat && atomic_exchange(&options->has_unproven_rows, false);
+    bool has_succeeded = listener.is_altered || (changes->is_heartbeat ? run_heartbeat(&listener)
+                                                                       : await_changes(&listener));
 
     /* A migration is a failure only if a new session cannot verify its result. */
     if (listener.is_altered) {

@@ -88,29 +88,53 @@ static bool read_sync(struct pg_connection *connection)
     return is_sync;
 }
 
+/* If the first pass fails to compute the digest, the second tries again. */
+static bool read_digest(struct pg_call *call, bool is_last_pass)
+{
+    PGresult *result = pg_next_result(call->connection);
+
+    if (result == NULL) return false;
+    PQclear(result);
+    if ((result = pg_next_result(call->connection)) == NULL) return false;
+    bool is_known = PQntuples(result) == 1;
+
+    if (is_known ? strcmp(PQgetvalue(result, 0, 0), call->worker->schema.proof.digest) != 0
+                 : is_last_pass)
+        call->options->has_unproven_rows = true;
+    call->needs_digest = !is_known;
+    PQclear(result);
+    return true;
+}
+
+/* The digest follows the rows. In the first pass, their tables are then still locked. */
 static bool run_load_pass(struct pg_call *call, bool syncs_each)
 {
     struct pg_connection *connection = call->connection;
     uint32_t n_rows = call->batch->n_rows, first = pg_next_unfinished(call, 0);
 
-    if (first == n_rows) return true;
+    if (first == n_rows && !call->needs_digest) return true;
     /* The server would execute the rows even though no time remains to read the results. */
     if (!pg_check_deadline(connection)) return false;
     for (uint32_t i = first; i < n_rows; i = pg_next_unfinished(call, i + 1))
         if (!pg_send_row(connection, PG_LOAD, call->batch->rows[i]) ||
             (syncs_each && !pg_send_sync(connection)))
             return false;
-    if (!syncs_each && !pg_send_sync(connection)) return false;
+    if (call->needs_digest && !pg_send_digest(connection, &call->worker->schema.proof))
+        return false;
+    if (!pg_send_sync(connection)) return false;
     for (uint32_t i = first; i < n_rows; i = pg_next_unfinished(call, i + 1))
         if (!read_loaded_row(call, i) || (syncs_each && !read_sync(connection))) return false;
-    return syncs_each || read_sync(connection);
+    if (call->needs_digest) call->batch->flush(call->batch);
+    return (!call->needs_digest || read_digest(call, syncs_each)) && read_sync(connection);
 }
 
 /* An error makes the server skip the remaining rows of the first pass. A transaction for each row
  * avoids that, but costs a system call for each. */
 static bool load_rows(struct pg_call *call)
 {
-    return run_load_pass(call, false) && run_load_pass(call, true);
+    call->needs_digest = call->options->is_subscribed && *call->worker->schema.proof.digest != '\0';
+    return (!call->needs_digest || pg_prepare_digest(call->connection)) &&
+           run_load_pass(call, false) && run_load_pass(call, true);
 }
 
 void pg_load(void *self, void *worker, struct loom_source_batch *batch)

@@ -74,6 +74,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_sour
     int rc = env->stores ? require_statement(own, host, PG_STORE) : 0;
 
     own->section_name = env->name;
+    pthread_mutex_init(&own->proof_lock, NULL);
     return rc == 0 && env->deletes ? require_statement(own, host, PG_DELETE) : rc;
 }
 
@@ -84,7 +85,6 @@ static void close_pg_worker(void *self, void *worker)
     (void)self;
     pg_disconnect(connection);
     pg_connector_abandon(connection->connector);
-    PQclear(((struct pg_worker *)worker)->schema.analysis);
 }
 
 static const struct loom_option options[] = {

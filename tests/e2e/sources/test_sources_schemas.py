@@ -2,6 +2,7 @@
 
 Each case is a source with a schema of its own, in which the table t has the value "old".
 """
+import contextlib
 import dataclasses
 
 import pytest
@@ -27,6 +28,7 @@ RETRIGGER = ("CREATE OR REPLACE TRIGGER loomcache_{{name}}$id_row AFTER {} ON t 
              "loomcache_notify('loomcache_{{name}}', '{}'); "
              "ALTER TABLE t ENABLE ALWAYS TRIGGER loomcache_{{name}}$id_row;").format
 TIMES = "ALTER TABLE t ADD at timestamptz DEFAULT '2020-01-01 00:00+00', ADD today json;"
+RELOAD = "COPY (SELECT 'timezone = ''{}''') TO PROGRAM 'cat >> postgresql.auto.conf'; SELECT pg_reload_conf()".format
 LONG = "n" * 60
 UPDATE = "UPDATE t SET v = 'new'"
 
@@ -73,8 +75,9 @@ SUPPORTED = {
                         setup=f"ALTER TABLE t ADD {LONG} int DEFAULT 1; {{long}}"),
     "dates": Case("""SELECT concat(v, at::date, at + interval '1 day', at::timestamp, at::time, at::timetz,
                   at > date '2020-01-01') FROM t WHERE id = $1""", setup=TIMES),
-    "words": Case("""SELECT json_build_object('today_count', v, 'seen_today', (today->>'born')::date, 'known', 1)
-                  FROM t WHERE id = $1""", setup=TIMES),
+    "words": Case("""SELECT json_build_object('today_count', v, 'seen_today', date '2020-01-01', 'known',
+                  to_date(today->>'born', 'YYYY-MM-DD')) FROM t WHERE id = $1""", setup=TIMES),
+    "temporary_schema": Case(setup="ALTER ROLE {name} SET search_path = {name}, pg_temp, public"),
     "unparsed": Case("SELECT json_build_object('today', t) FROM t WHERE id = $1", setup=TIMES),
     "partitions": Case(table=PARTITIONS, change="UPDATE part SET v = 'new'"),
     "child": Case(setup="CREATE TABLE u () INHERITS (t); INSERT INTO u TABLE t; DELETE FROM ONLY t; {u}"),
@@ -118,7 +121,10 @@ REFUSED = {
     **{name: Case(f"SELECT concat(v, {value}) FROM t WHERE id = $1", reason="depends on the time") for name, value in {
         "period": "tstzrange(NULL, NULL) && '[now,)'", "parsed_period": "'[now,)'::text::tstzrange",
         "dollars": "$$now$$::text::timestamptz", "periods": "'{[2020-01-01,Tomorrow)}'::datemultirange",
-        "days": "'{yesterday}'::date[]", "joined": "'today10:00'::timestamp", "zone": "'10:00'::timetz"}.items()},
+        "days": "'{yesterday}'::date[]", "joined": "'today10:00'::timestamp", "zone": "'10:00'::timetz",
+        "stored": "nullif(v, v)::date", "computed": "('to' || 'day')::date", "stored_days": "ARRAY[nullif(v, v)]::date[]",
+        "stored_period": "nullif(v, v)::tsrange", "escaped": r"E'\x6eow'::date", "unicode": r"U&'!006eow' UESCAPE '!'::date",
+        "quoted": """'[n"o"w,)'::tsrange"""}.items()},
     "age": Case("SELECT concat(v, age(at)) FROM t WHERE id = $1", setup=TIMES, reason="the function age()"),
     "offset": Case("SELECT concat(v, at::time::timetz) FROM t WHERE id = $1", setup=TIMES, reason="function timetz()"),
     "sample": Case("SELECT v FROM t TABLESAMPLE system (100) WHERE id = $1", reason="TABLESAMPLE"),
@@ -171,12 +177,23 @@ MIGRATIONS = {
 # These changes affect every source, so they would hide the failure of another case in the same database.
 GLOBAL_MIGRATIONS = {
     "timezone": Case("SELECT v || replace(to_char(at, 'HH24'), '09', 'new') FROM t WHERE id = $1", setup=TIMES,
-                     change="COPY (SELECT 'timezone = ''Asia/Tokyo''') TO PROGRAM 'cat >> postgresql.auto.conf'; "
-                            "SELECT pg_reload_conf()", repair=""),
+                     change=RELOAD("Asia/Tokyo"), repair=""),
     "cast": Case("SELECT v || e::text FROM t WHERE id = $1", reason="the function f()", repair="DROP CAST (e AS text)",
                  setup="CREATE TYPE e AS ENUM ('a'); ALTER TABLE t ADD e e DEFAULT 'a'; "
                        "CREATE TABLE u AS SELECT 'new' v; CREATE FUNCTION f(e) RETURNS text RETURN (TABLE u)",
                  change="CREATE CAST (e AS text) WITH FUNCTION f(e)"),
+}
+
+# Each repair undoes the change, and leaves no trace in the catalog. In between, the id 2 has the value "new".
+OR_OLD = "SELECT coalesce(min(v), 'old') FROM t WHERE id = $1"
+UNDONE = {
+    "attached": Case(OR_OLD, table=PARTITIONS.replace("DEFAULT", "FOR VALUES IN (1)"),
+                     setup="CREATE TABLE u AS SELECT 2 id, 'new' v",
+                     change="ALTER TABLE t ATTACH PARTITION u FOR VALUES IN (2)", repair="ALTER TABLE t DETACH PARTITION u"),
+    "shadowed": Case(OR_OLD, change="CREATE SCHEMA {name}_first; CREATE TABLE {name}_first.t AS SELECT 2 id, 'new' v",
+                     repair="DROP SCHEMA {name}_first CASCADE"),
+    "timezone": Case("SELECT CASE to_char(at, 'HH24') WHEN '09' THEN 'new' ELSE v END FROM t WHERE id = $1",
+                     setup=TIMES + "INSERT INTO t VALUES (2, 'old')", change=RELOAD("Asia/Tokyo"), repair=RELOAD("UTC")),
 }
 
 
@@ -278,6 +295,32 @@ def test_a_migration_is_noticed(scene, start_all, cases):
 @in_groups(GLOBAL_MIGRATIONS, size=1)
 def test_a_global_migration_is_noticed(scene, start_all, cases):
     run_migrations(scene, start_all, cases)
+
+
+@on(slow=(in_memory,), long=(replicated, cache_mode), **NO_SYNC)
+@in_groups(UNDONE, size=1)
+def test_a_change_that_is_undone_between_two_heartbeats(scene, start_all, cases):
+    (name, case), = cases.items()
+    schemas = Schemas(scene, start_all, cases, "15s")
+    schemas.await_cached(name)
+    with schemas.nodes[0].wire() as wire:
+        schemas.sql(name, case.change)
+        until(lambda: wire.ask("GET", f"{name}:2") == b"new" or not wire.ask("DEL", f"{name}:2"), "the other value")
+        schemas.sql(name, case.repair)
+        until(lambda: wire.ask("GET", f"{name}:2") == b"old", "the value of the restored schema", 30)
+    schemas.await_cached(name)
+
+
+@on(slow=(in_memory,))
+def test_a_node_tells_the_others_when_its_own_sessions_have_been_replaced(scene, start_all):
+    """Its old sessions may have loaded rows for a node that had already noticed the new search_path."""
+    schemas = Schemas(scene, start_all, {"path": MIGRATIONS["path"]}, "1s")
+    schemas.await_cached("path")
+    with contextlib.closing(schemas.database.connect()) as other_node:
+        other_node.cursor().execute("LISTEN loomcache_path")
+        schemas.sql("path", MIGRATIONS["path"].change)
+        until(lambda: other_node.poll() or [one.payload for one in other_node.notifies][:1] == [""], "a notification")
+    assert schemas.nodes[0].wire().ask("GET", "path:1") == b"new"
 
 
 @on(slow=(replicated,), **NO_SYNC)
