@@ -6,10 +6,10 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "plugins/internal/disk/disk_owned.h"
 
 #define OPERATOR_FILE STATE_FILE_COUNT
 
@@ -35,10 +35,12 @@ static int job_execute(struct file_job *job)
     if (job->file == OPERATOR_FILE)
         return disk_rewrite(job->path, job->data, job->bytes, &job->step);
     if (!job->deletes)
-        return state_file_write(disk_real(), job->path, job->file, slice_of(job->data, job->bytes),
+        return state_file_write(disk_owned(), job->path, job->file, slice_of(job->data, job->bytes),
                                 NULL);
     snprintf(path, sizeof path, "%s/%s", job->path, state_file_name(job->file));
-    return unlink(path) == 0 || errno == ENOENT ? 0 : -errno;
+    int rc = disk_owned()->ops->unlink(disk_owned(), path);
+
+    return rc == -ENOENT ? 0 : rc;
 }
 
 static void *job_thread(void *arg)

@@ -17,7 +17,7 @@
 /* The limit for a caller that reports the result to a client. */
 #define DISK_BOUNDED_WAIT_MS 2000u
 
-/* disk_bounded_save() is state_file_write() on the real disk. If body.data is NULL, it deletes the
+/* disk_bounded_save() is state_file_write() on disk_owned(). If body.data is NULL, it deletes the
  * file instead. */
 int disk_bounded_save(const char *dir, enum state_file file, struct loom_slice body,
                       uint32_t wait_ms);

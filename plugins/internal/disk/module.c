@@ -1,4 +1,4 @@
-/* This plugin has no commands, settings or stages. Other plugins call disk_bounded.h. */
+/* This plugin has no commands, settings or stages. Other plugins call its functions. */
 #include "core/server/module.h"
 
 const struct module disk_module = {.name = "disk"};

@@ -11,6 +11,7 @@
 #include "core/base/log.h"
 #include "core/base/pause_point.h"
 #include "plugins/internal/common/state_file.h"
+#include "plugins/internal/disk/disk_owned.h"
 #include "plugins/internal/rdb/rdb.h"
 
 #define ORIGINALS_DIR "redis-originals"
@@ -176,10 +177,15 @@ static int inspect_files(struct publication *p)
 
 /* ---- the record ------------------------------------------------------------------------------ */
 
-static int store_record(struct text *record, struct error *error)
+static int store_record(const struct server *server, struct text *record, struct error *error)
 {
+    /* Both names lead to the same directory, but disk_owned() knows only the first. */
+    const char *dir = server->wal_node != NULL
+                          ? config_find(server->config, "persistence.dir")->text
+                          : REDIS_DATA_DIR;
+
     errno = record->failed ? ENOMEM
-                           : -state_file_write(disk_real(), REDIS_DATA_DIR, STATE_FILE_REDIS_FILES,
+                           : -state_file_write(disk_owned(), dir, STATE_FILE_REDIS_FILES,
                                                text_bytes(record), NULL);
     int rc = errno == 0 ? 0 : fail_step(error, "write a file in", REDIS_DATA_DIR);
 
@@ -214,7 +220,7 @@ void publish_stamp(const struct rdb *rdb, bool renews_all)
     }
     if (rc == 0) rc = add_stamps(rdb, &record, &error);
     if (rc == 0 && !slice_equal(text_bytes(&record), text_bytes(&old)))
-        rc = store_record(&record, &error);
+        rc = store_record(rdb->server, &record, &error);
     if (rc < 0) LOG_WARN("rdb", "cannot record the files of Redis: %s", error.text);
     text_free(&record);
     text_free(&old);
@@ -249,7 +255,7 @@ static int write_record(struct publication *p, const struct text *own_line, bool
     text_add_bytes(&record, text_bytes(own_line).data, own_line->used);
     record.failed |= own_line->failed;
     if (is_complete && !(p->job->purposes & RDB_SEND)) add_stamps(p->rdb, &record, NULL);
-    return store_record(&record, p->error);
+    return store_record(p->rdb->server, &record, p->error);
 }
 
 /* ---- the originals --------------------------------------------------------------------------- */

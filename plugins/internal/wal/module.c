@@ -10,6 +10,7 @@
 #include "core/plugin/bundled.h"
 #include "core/server/audit.h"
 #include "core/server/run.h"
+#include "plugins/internal/disk/disk_owned.h"
 #include "plugins/internal/wal/clock_file.h"
 #include "plugins/internal/wal/cmd_backup.h"
 #include "plugins/internal/wal/files/copy_watch.h"
@@ -138,7 +139,11 @@ static int open_wal_node(struct server *server, struct error *error)
         .fatal = on_fatal,
         .arg = server};
 
-    return wal_node_open(&settings, server->store, &server->wal_node, error);
+    int rc = wal_node_open(&settings, server->store, &server->wal_node, error);
+
+    if (rc != 0 || (rc = disk_owned_claim(settings.dir)) == 0) return rc;
+    return error_set(error, LOOM_E_IO, "cannot use data directory %s: %s", settings.dir,
+                     strerror(-rc));
 }
 
 static int wal_module_open(struct server *server, struct error *error)
@@ -278,6 +283,7 @@ static void wal_module_close(struct server *server)
     snapshot_found_free(&wal_plugin_of(server)->checked_snapshot.found);
     if (server->wal_node != NULL) wal_node_close(server->wal_node);
     server->wal_node = NULL;
+    disk_owned_claim(NULL);
 }
 
 const struct module wal_module = {

@@ -9,6 +9,7 @@
 
 #include "core/base/hash.h"
 #include "core/base/mem.h"
+#include "plugins/internal/disk/disk_owned.h"
 #include "plugins/internal/wal/files/segment.h"
 
 #define WATCHED_NAMES_MAX 2048u
@@ -89,7 +90,7 @@ static int recording_open(struct disk *disk, const char *path, enum disk_open_mo
         name_set_add(&own_opens, hash);
         pthread_mutex_unlock(&own_lock);
     }
-    int fd = disk_real()->ops->open(disk_real(), path, how);
+    int fd = disk_owned()->ops->open(disk_owned(), path, how);
 
     if (fd < 0 && hash != 0) take_own_open(hash); /* A failed open causes no event. */
     return fd;
@@ -97,7 +98,7 @@ static int recording_open(struct disk *disk, const char *path, enum disk_open_mo
 
 static void recording_init(void)
 {
-    recording_ops = *disk_real()->ops;
+    recording_ops = *disk_owned()->ops;
     recording_ops.open = recording_open;
 }
 

@@ -22,7 +22,7 @@
 struct copy_watch;
 enum copy_change { COPY_UNCHANGED, COPY_BEGAN, COPY_ENDED };
 
-/* copy_watch_disk() returns the real file system, wrapped so that the watch ignores its opens. */
+/* copy_watch_disk() returns disk_owned(), wrapped so that the watch ignores its opens. */
 struct disk *copy_watch_disk(void);
 /* copy_watch_open() starts to watch dir. A copy ends after quiet_ms in which it opens no file.
  * Errors: LOOM_E_NOMEM; LOOM_E_IO if inotify is not available. */

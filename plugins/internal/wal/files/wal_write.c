@@ -111,8 +111,6 @@ int wal_rotate(struct wal *wal, uint64_t bytes, bool strict, struct error *error
     if (segments_grow(wal) != 0)
         return error_set(error, LOOM_E_NOMEM,
                          "cannot grow the table of WAL segments: out of memory");
-    if (!wal_has_directory(wal))
-        return error_set(error, LOOM_E_NOSPACE, "WAL lost: %s is gone", wal->dir);
     rc = prepare_hold(&wal->prepare, need, error);
     if (rc != 0) return rc;
     rc = seal(wal, strict, error);

@@ -301,6 +301,7 @@ static bool wal_reached_checkpoint(const struct capture *t)
     return wal_flush(w->log, FLUSH_TIMEOUT_MS) == 0;
 }
 
+/* The snapshots of another node must not decide which segments this one keeps. */
 static int check_directory(struct wal_node *w, struct error *error)
 {
     if (wal_has_directory(w->log)) return 0;
@@ -330,7 +331,6 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
     if (rc == 0 && !wal_reached_checkpoint(t))
         rc = error_set(error, LOOM_E_TIMEOUT, "timed out waiting for the WAL to be synced to disk");
     if (t->checkpoint_open) checkpoint_end(w->store);
-    if (rc == 0) rc = check_directory(w, error);
     if (rc == 0) rc = snapshot_commit(t->writer, &totals, error);
     else if (t->writer != NULL) snapshot_abort(t->writer);
     if (rc == 0) {
