@@ -23,7 +23,7 @@ static void emit_findings(struct console_request *request)
 
 void console_get_doctor(struct console_request *request)
 {
-    ASK(request, WORD("LOOM.DOCTOR"));
+    ASK(request, WORD("LOOM.DOCTOR"), WORD("LAST"));
     console_then(request, emit_findings);
 }
 

@@ -46,6 +46,9 @@ struct diagnosis {
     struct server *server;
     uint64_t run; /* This number is the same for all checks of one run, so they can share work. */
     bool is_requested; /* True in a check with uses_disk if LOOM.DOCTOR has asked for this run. */
+    /* Such a check sets this if it has done only a step of the requested work. The next run then
+     * follows at once, and LOOM.DOCTOR says that its answer is incomplete. */
+    bool is_unfinished;
     /* report() adds a finding. The text is a fixed phrase, the thing, and then the remedy. `node`
      * is the member that the text names, or "" for the whole cluster. It is NULL for this node,
      * whose name the doctor then adds. If several members report the same check about the same
@@ -62,9 +65,6 @@ struct diagnosis {
         LOOM_PRINTF(3, 4);
     /* event() adds a line to the node's history, under the name of the check. */
     void (*event)(struct diagnosis *d, const char *format, ...) LOOM_PRINTF(2, 3);
-    /* announce_delay() lets a check with uses_disk say that it needs over a few milliseconds.
-     * LOOM.DOCTOR then reports that it is running, instead of waiting for it. */
-    void (*announce_delay)(struct diagnosis *d);
 };
 
 /* A property on which the members disagree. A member that has not stated it is left out. */
@@ -86,8 +86,8 @@ struct doctor_check {
     bool is_probed;
     /* True if run() may wait for a disk or a child process. It then runs on the doctor's own
      * thread, every two seconds and for each LOOM.DOCTOR, at the same time as the other checks. It
-     * may call only report() and announce_delay(). It should do costly work only if a file has
-     * changed, or if is_requested is set. */
+     * may call only report(). It should do costly work only if a file has changed, or if
+     * is_requested is set. */
     bool uses_disk;
 };
 

@@ -156,8 +156,6 @@ static LOOM_PRINTF(2, 3) void add_event(struct diagnosis *d, const char *format,
                        text);
 }
 
-static void announce_delay(struct diagnosis *d) { disk_checks_announce_delay(d->server); }
-
 static struct run run_begin(struct server *server, struct text *out)
 {
     text_add_bytes(out, &(char){DOCTOR_FORMAT}, 1);
@@ -165,8 +163,7 @@ static struct run run_begin(struct server *server, struct text *out)
                                 .report = add_finding,
                                 .property = add_property,
                                 .trend = update_trend,
-                                .event = add_event,
-                                .announce_delay = announce_delay};
+                                .event = add_event};
 
     return (struct run){d, out, "", 0, clock_boot_ms()};
 }
@@ -232,26 +229,28 @@ static void run_checks(struct run *run, bool may_run)
     }
     CHECKS_EACH (check)
         if (check->run != NULL && !check->uses_disk) check->run(run_select(run, check->name));
-    bool is_delayed;
-    uint64_t running_ms = disk_checks_copy(server, run->out, &is_delayed);
+    bool is_owed;
+    uint64_t running_ms = disk_checks_copy(server, run->out, &is_owed);
 
     if (running_ms >= DISK_CHECKS_LATE_MS)
         add_finding(run_select(run, "restart_unchecked"), FINDING_WARN, NULL,
                     "restart not checked: the check of the node's files has not ended within %u s. "
                     "Check the disks of its configuration, its plugins and its data",
                     DISK_CHECKS_LATE_MS / 1000);
-    else if (is_delayed)
+    else if (is_owed)
         add_finding(run_select(run, "restart_unchecked"), FINDING_NOTE, NULL,
-                    "restart not checked yet: a file has changed. Ask again in a moment");
+                    "restart not checked yet: the node is still reading its files. "
+                    "LOOM.DOCTOR LAST shows the result");
 }
 
-void diagnosis_run_disk_checks(struct server *server, bool is_requested, struct text *ret)
+bool diagnosis_run_disk_checks(struct server *server, bool is_requested, struct text *ret)
 {
     struct run run = run_begin(server, ret);
 
     run.diagnosis.is_requested = is_requested;
     CHECKS_EACH (check)
         if (check->uses_disk) check->run(run_select(&run, check->name));
+    return !run.diagnosis.is_unfinished;
 }
 
 /* has_finding() looks for a finding above a note, with the check and the node of `like`, that

@@ -4,19 +4,13 @@
 
 #include "core/base/clock.h"
 #include "core/base/log.h"
+#include "core/base/mutex.h"
 #include "plugins/internal/doctor/doctor.h"
 
 #define RUN_EVERY_MS 2000u
-/* The caller is an I/O thread. A run takes a few milliseconds at most, unless it is delayed. */
+/* The caller is an I/O thread. A run takes a few milliseconds, unless it has costly work. */
 #define REFRESH_WAIT_MS 20u
 #define STOP_WAIT_MS 5000u
-
-static struct timespec monotonic_after(uint64_t ms)
-{
-    uint64_t ns = clock_monotonic_ns() + ms * 1000000;
-
-    return (struct timespec){.tv_sec = (time_t)(ns / 1000000000), .tv_nsec = ns % 1000000000};
-}
 
 /* wait_for_change() returns false once the time has come. */
 static bool wait_for_change(struct disk_checks *c, const struct timespec *until)
@@ -33,7 +27,7 @@ static void *disk_checks_main(void *arg)
     pthread_setname_np(pthread_self(), "doctor");
     pthread_mutex_lock(&c->lock);
     while (!c->must_stop) {
-        const struct timespec until = monotonic_after(RUN_EVERY_MS);
+        const struct timespec until = deadline_after_ms(CLOCK_MONOTONIC, RUN_EVERY_MS);
         struct text result = {0};
         bool is_requested = c->is_wanted;
 
@@ -42,14 +36,15 @@ static void *disk_checks_main(void *arg)
         c->began_ms = clock_boot_ms();
         pthread_mutex_unlock(&c->lock);
         doctor_history_save(&doctor->history);
-        diagnosis_run_disk_checks(server, is_requested, &result);
+        bool is_complete = diagnosis_run_disk_checks(server, is_requested, &result);
+
         pthread_mutex_lock(&c->lock);
         text_free(&c->result);
         c->result = result;
         c->n_ended++;
-        c->is_delayed = false;
+        c->is_owed = c->is_wanted || !is_complete;
         pthread_cond_broadcast(&c->changed);
-        while (!c->must_stop && !c->is_wanted && wait_for_change(c, &until)) {
+        while (!c->must_stop && !c->is_owed && wait_for_change(c, &until)) {
         }
     }
     pthread_mutex_unlock(&c->lock);
@@ -76,7 +71,7 @@ int disk_checks_start(struct server *server, struct error *error)
 void disk_checks_stop(struct server *server)
 {
     struct disk_checks *c = &doctor_of(server)->disk;
-    const struct timespec until = monotonic_after(STOP_WAIT_MS);
+    const struct timespec until = deadline_after_ms(CLOCK_MONOTONIC, STOP_WAIT_MS);
 
     pthread_mutex_lock(&c->lock);
     bool was_running = c->is_running;
@@ -100,32 +95,20 @@ void disk_checks_stop(struct server *server)
 void disk_checks_refresh(struct server *server)
 {
     struct disk_checks *c = &doctor_of(server)->disk;
-    const struct timespec until = monotonic_after(REFRESH_WAIT_MS);
+    const struct timespec until = deadline_after_ms(CLOCK_MONOTONIC, REFRESH_WAIT_MS);
 
     pthread_mutex_lock(&c->lock);
-    uint64_t wanted = c->n_begun + 1;
     /* If the disk is slow, only the first caller waits. */
     bool is_late = c->n_begun > c->n_ended && clock_boot_ms() - c->began_ms >= REFRESH_WAIT_MS;
 
-    c->is_wanted = true;
+    c->is_wanted = c->is_owed = true;
     pthread_cond_broadcast(&c->changed);
-    while (c->is_running && !is_late && !c->is_delayed && c->n_ended < wanted &&
-           wait_for_change(c, &until)) {
+    while (c->is_running && !is_late && c->is_owed && wait_for_change(c, &until)) {
     }
     pthread_mutex_unlock(&c->lock);
 }
 
-void disk_checks_announce_delay(struct server *server)
-{
-    struct disk_checks *c = &doctor_of(server)->disk;
-
-    pthread_mutex_lock(&c->lock);
-    c->is_delayed = true;
-    pthread_cond_broadcast(&c->changed);
-    pthread_mutex_unlock(&c->lock);
-}
-
-uint64_t disk_checks_copy(struct server *server, struct text *ret, bool *ret_is_delayed)
+uint64_t disk_checks_copy(struct server *server, struct text *ret, bool *ret_is_owed)
 {
     struct disk_checks *c = &doctor_of(server)->disk;
 
@@ -133,7 +116,7 @@ uint64_t disk_checks_copy(struct server *server, struct text *ret, bool *ret_is_
     struct loom_slice records = records_open(text_bytes(&c->result));
     uint64_t running_ms = c->n_begun > c->n_ended ? clock_boot_ms() - c->began_ms : 0;
 
-    *ret_is_delayed = c->is_delayed;
+    *ret_is_owed = c->is_owed;
     if (records.len > 0 && !c->result.failed) text_add_bytes(ret, records.data, records.len);
     pthread_mutex_unlock(&c->lock);
     return running_ms;

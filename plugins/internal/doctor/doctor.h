@@ -27,7 +27,9 @@ struct disk_checks { /* The thread of the checks that use a disk (disk_checks.c)
     pthread_t thread;
     pthread_mutex_t lock; /* This lock protects the members below. */
     pthread_cond_t changed;
-    bool is_running, is_wanted, is_delayed, must_stop, has_ended;
+    bool is_running, must_stop, has_ended;
+    bool is_wanted;            /* True if LOOM.DOCTOR has asked for a run that has not begun. */
+    bool is_owed;              /* True from that request until its checks are complete. */
     uint64_t n_begun, n_ended; /* The numbers of runs. */
     uint64_t began_ms;
     struct text result;
@@ -82,13 +84,13 @@ int disk_checks_start(struct server *server, struct error *error);
 void disk_checks_stop(struct server *server);
 /* disk_checks_refresh() requests a run, and waits at most 20 ms for it. [any-thread] */
 void disk_checks_refresh(struct server *server);
-/* disk_checks_copy() appends the last records, and returns the age of the present run in ms, or
- * 0. */
-uint64_t disk_checks_copy(struct server *server, struct text *ret, bool *ret_is_delayed);
-void disk_checks_announce_delay(struct server *server); /* See struct diagnosis. */
+/* disk_checks_copy() appends the last records, and returns the age of the present run in ms, or 0.
+ * *ret_is_owed is true if the records are older than the last request. */
+uint64_t disk_checks_copy(struct server *server, struct text *ret, bool *ret_is_owed);
 
-/* diagnosis_run_disk_checks() writes the result of the checks with uses_disk. */
-void diagnosis_run_disk_checks(struct server *server, bool is_requested, struct text *ret);
+/* diagnosis_run_disk_checks() writes the result of the checks with uses_disk. It returns false if
+ * one of them has set is_unfinished. */
+bool diagnosis_run_disk_checks(struct server *server, bool is_requested, struct text *ret);
 /* diagnosis_replace() frees *stored, which is doctor->own or doctor->compared, and moves `result`
  * there. The history gets the findings that have begun or ended. [any-thread] */
 void diagnosis_replace(struct server *server, struct text *stored, struct text result);

@@ -13,6 +13,7 @@
 
 /* The question of a survey: run the checks again, send their last result, or send the history. */
 #define ASK_FRESH "f"
+#define ASK_CHEAP "c" /* As ASK_FRESH, but with the last result of the checks with uses_disk. */
 #define ASK_LAST "l"
 #define ASK_HISTORY "h"
 
@@ -24,10 +25,8 @@ static void doctor_surveyed(struct server *server, struct loom_slice question, s
         doctor_history_write(&doctor->history, answer);
         return;
     }
-    if (slice_equal_text(question, ASK_FRESH)) {
-        disk_checks_refresh(server);
-        diagnosis_run(server);
-    }
+    if (slice_equal_text(question, ASK_FRESH)) disk_checks_refresh(server);
+    if (!slice_equal_text(question, ASK_LAST)) diagnosis_run(server);
     pthread_mutex_lock(&doctor->result_lock);
     if (doctor->own.used > 0) text_add_bytes(answer, doctor->own.at, doctor->own.used);
     answer->failed |= doctor->own.failed;
@@ -99,31 +98,38 @@ static void finish_doctor(struct call *call, const struct survey *survey)
     text_free(&compared);
 }
 
-static void ask_members(struct call *call, const char *name, const char *question,
+static void ask_members(struct call *call, bool is_local, const char *question,
                         void (*finish)(struct call *call, const struct survey *survey))
 {
-    bool local = call->argc > 1 || !LOAD_RELAXED(server_of(call)->serving);
-
-    if (call->argc > 2 || (call->argc == 2 && !slice_is(call->argv[1], "local")))
-        call_error(call, "syntax error: expected %s [LOCAL]", name);
-    else survey_run(call, &doctor_module, slice_of_text(question), local, finish);
+    survey_run(call, &doctor_module, slice_of_text(question),
+               is_local || !LOAD_RELAXED(server_of(call)->serving), finish);
 }
 
 static void run_doctor(struct call *call)
 {
-    ask_members(call, "LOOM.DOCTOR", ASK_FRESH, finish_doctor);
+    bool is_local = call->argc > 1 && slice_is(call->argv[1], "local");
+    bool is_last = slice_is(call->argv[call->argc - 1], "last");
+
+    if (call->argc != 1u + is_local + is_last)
+        call_error(call, "syntax error: expected LOOM.DOCTOR [LOCAL] [LAST]");
+    else ask_members(call, is_local, is_last ? ASK_CHEAP : ASK_FRESH, finish_doctor);
 }
 
 static void run_history(struct call *call)
 {
-    ask_members(call, "LOOM.HISTORY", ASK_HISTORY, doctor_history_reply);
+    bool is_local = call->argc > 1 && slice_is(call->argv[1], "local");
+
+    if (call->argc != 1u + is_local)
+        call_error(call, "syntax error: expected LOOM.HISTORY [LOCAL]");
+    else ask_members(call, is_local, ASK_HISTORY, doctor_history_reply);
 }
 
 static const struct command doctor_commands[] = {
-    CMD_DEF("loom.doctor", run_doctor, -1, COMMAND_LOADING | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
-            "server", "1.0.0", "[LOCAL]",
-            "Returns the findings of the health checks of all members, the worst first.",
-            .acl.categories = LOOM_CATEGORY_ADMIN, .acl.redis_commands = "info"),
+    CMD_DEF(
+        "loom.doctor", run_doctor, -1, COMMAND_LOADING | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
+        "server", "1.0.0", "[LOCAL] [LAST]",
+        "Returns the findings of the health checks of all members, the worst first. With LAST, no new check of their files begins.",
+        .acl.categories = LOOM_CATEGORY_ADMIN, .acl.redis_commands = "info"),
     CMD_DEF("loom.history", run_history, -1, COMMAND_ADMIN | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
             "server", "1.0.0", "[LOCAL]",
             "Returns the recent starts, findings, elections and changes of all members, the newest "

@@ -413,9 +413,7 @@ void restart_diagnose(struct diagnosis *d)
 
     restart.is_due |= *restart.finding != '\0' && n_changes != restart.seen_changes;
     restart.seen_changes = n_changes;
-    if (restart.is_due || (restart.retry_ms != 0 && clock_boot_ms() >= restart.retry_ms)) {
-        d->announce_delay(d);
+    if (restart.is_due || (restart.retry_ms != 0 && clock_boot_ms() >= restart.retry_ms))
         run_dry_start(d->server);
-    }
     if (*restart.finding != '\0') d->report(d, restart.level, NULL, "%s", restart.finding);
 }

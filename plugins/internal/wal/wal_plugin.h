@@ -45,13 +45,20 @@ struct checked_snapshot { /* The newest snapshot as the doctor first saw it (hea
     struct snapshot_found found; /* found.memory is NULL if there is none. */
 };
 
+struct scrub_round { /* The doctor's reading of the WAL (health_checks.c). */
+    uint64_t position, end;
+    uint64_t began_ms, rests_until_ms; /* These are times of clock_boot_ms(). */
+    bool is_requested;                 /* True while LOOM.DOCTOR waits for the end. */
+    bool has_failed;
+};
+
 struct wal_plugin { /* This is the state of the wal plugin. */
     struct recovery recovery;
     struct disk_monitor disk_monitor;
     struct backups backups;
     struct lending lending;
     struct checked_snapshot checked_snapshot;
-    uint64_t scrub_position, next_scrub_ms; /* The progress of the doctor's reading of the WAL. */
+    struct scrub_round scrub;
     uint32_t seen_state_files; /* A bit for each enum state_file that the doctor has seen. */
     int64_t saved_skew_s;      /* The skew that the file `clock` had at the start. */
     uint32_t sync;             /* Atomic copy of the setting persistence.sync. */

@@ -7,11 +7,15 @@ SLOW_MACHINE = "slow_replies", "disk_slow", "node_suspected", "node_silent"
 
 
 def findings(node, *words):
-    """Returns a dict with the level, check, node and text of each finding."""
+    """Returns a dict with the level, check, node and text of each finding, once the checks have ended."""
+    def ask(*last):
+        reply = wire.ask("LOOM.DOCTOR", *words, *last)
+        assert isinstance(reply, list), reply
+        found = [as_map(flat) for flat in reply]
+        return not any((one["level"], one["check"]) == ("note", "restart_unchecked") for one in found) and [found]
+
     with node.wire(limit_s=30) as wire:
-        reply = wire.ask("LOOM.DOCTOR", *words)
-    assert isinstance(reply, list), reply
-    return [as_map(flat) for flat in reply]
+        return (ask() or until(lambda: ask("LAST"), "the checks of the files to end", 60))[0]
 
 
 def report(node):

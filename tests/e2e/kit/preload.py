@@ -9,7 +9,8 @@ def preloaded(**settings):
     """Returns the environment for Durable or Scene.node().
 
     The settings are sync_fails=path, sync_slow=path, sync_hangs=path, write_hangs=path, read_hangs=path,
-    replay_hangs=path, open_fails=path, snapshot_hangs=path, transfer_fails=path, unix_ms=number and clock_link=path.
+    replay_hangs=path, replay_fails=path, open_fails=path, snapshot_hangs=path, transfer_fails=path, unix_ms=number and
+    clock_link=path.
     """
     library = where.build() / "tests" / "preload.so"
     assert library.exists(), f"{library} is missing: build the target e2e"

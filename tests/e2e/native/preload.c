@@ -7,6 +7,7 @@
  *   PRELOAD_READ_HANGS   While the file at this path exists, pread() of a snapshot blocks, except on the main
  *                        thread, which reads only its header before it opens a port.
  *   PRELOAD_REPLAY_HANGS While the file at this path exists, pread() of a WAL segment blocks beyond its first MiB.
+ *   PRELOAD_REPLAY_FAILS While the file at this path exists, pread() of a WAL segment fails beyond its first MiB.
  *   PRELOAD_OPEN_FAILS   While the file at this path exists, creating a file fails.
  *   PRELOAD_SNAPSHOT_HANGS  While the file at this path exists, creating a snapshot file blocks.
  *   PRELOAD_TRANSFER_FAILS  While the file at this path exists, pwrite() of a received snapshot fails beyond 1 MiB.
@@ -70,16 +71,25 @@ static bool name_contains(int fd, const char *part)
 PWRITE(pwrite)
 PWRITE(pwrite64)
 
+static bool is_replay(const char *variable, int fd, off_t at)
+{
+    return at >= 1 << 20 && is_there(variable) && name_contains(fd, ".dat");
+}
+
 static bool read_hangs(int fd, off_t at)
 {
     return (is_there("PRELOAD_READ_HANGS") && gettid() != getpid() && name_contains(fd, "snap")) ||
-           (at >= 1 << 20 && is_there("PRELOAD_REPLAY_HANGS") && name_contains(fd, ".dat"));
+           is_replay("PRELOAD_REPLAY_HANGS", fd, at);
 }
 
 #define PREAD(name)                                                                                                    \
     ssize_t name(int fd, void *to, size_t bytes, off_t at)                                                             \
     {                                                                                                                  \
         while (read_hangs(fd, at)) usleep(10000);                                                                      \
+        if (is_replay("PRELOAD_REPLAY_FAILS", fd, at)) {                                                               \
+            errno = EIO;                                                                                               \
+            return -1;                                                                                                 \
+        }                                                                                                              \
         return ((ssize_t (*)(int, void *, size_t, off_t))dlsym(RTLD_NEXT, #name))(fd, to, bytes, at);                  \
     }
 PREAD(pread)

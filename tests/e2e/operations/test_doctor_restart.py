@@ -13,6 +13,7 @@ from kit.loomctl import ctl
 from kit.modes import cache_mode, on, replicated
 from kit.pki import Authority, replace
 from kit.plugins import fixture
+from kit.preload import Clock, preloaded
 from kit.small_disk import MIB, SmallDisk
 from kit.until import until
 from kit.wire import Refused, command
@@ -75,12 +76,16 @@ def test_a_loss_just_before_the_next_segment_does_not_end_the_node(scene):
 
 @pytest.mark.needs_wal
 def test_a_node_writes_nothing_into_the_directory_of_its_successor(scene):
-    old, new = Durable(scene), Durable(scene)
+    clock = Clock(scene, 0)
+    old, new = Durable(scene, env=clock.env), Durable(scene)
     assert old.start().wire().ask("SET", "k", "old") == "OK"
     old.directory.rename(scene.directory / "away")
     assert new.start().wire().ask("SET", "k", "new") == "OK"
     assert old.node.wire().ask("SAVE").startswith("ERR")
+    clock.set(3600)
+    until(lambda: "cannot save the clock offset" in old.node.log(), "a refused write of a state file", 10)
     old.node.stop(expect=4)
+    assert not (new.directory / "clock").exists()
     assert new.restart().wire().ask("GET", "k") == b"new"
 
 
@@ -171,6 +176,34 @@ def test_a_corrupt_frame_in_the_wal_of_a_running_node(scene):
     healthy(node)
     durable.stop()
     assert durable.start().wire().ask("GET", "k") == b"needle"
+
+
+@pytest.mark.needs_wal
+def test_the_first_run_reads_a_long_wal_to_its_end(scene):
+    durable = Durable(scene, snapshot__entries=0, snapshot__wal_size="1GiB", persistence__segment_size="16MiB")
+    with durable.start().wire() as wire:
+        write_mib(wire, 40)
+        assert wire.ask("SET", "k", "needle") == "OK"
+    with open(durable.segments()[-1], "r+b") as file:
+        file.seek(file.read().index(b"needle"))
+        file.write(b"N")
+    assert "corrupt WAL segment" in ctl(durable.node, "doctor", code=1)[0]
+
+
+@pytest.mark.needs_wal
+def test_a_wal_that_is_slow_or_impossible_to_read(scene):
+    hangs, fails = scene.directory / "hangs", scene.directory / "fails"
+    node = Durable(scene, env=preloaded(replay_hangs=hangs, replay_fails=fails), snapshot__entries=0,
+                   persistence__segment_size="4MiB").start()
+    with node.wire() as wire:
+        write_mib(wire, 2)
+        hangs.touch()
+        for words in ((), ("LAST",), ("LOCAL", "LAST")):
+            assert b"restart not checked yet" in wire.ask("LOOM.DOCTOR", *words)[0][-1]
+        hangs.rename(fails)
+    finding(node, "data_files", "cannot read WAL segment", "Input/output error")
+    fails.unlink()
+    healthy(node)
 
 
 @pytest.mark.slow

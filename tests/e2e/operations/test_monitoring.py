@@ -70,16 +70,21 @@ def test_dashboard_is_whole():
 @pytest.mark.defaults("snapshot.entries")
 @pytest.mark.timeout(240)
 @modes.on(modes.in_memory, modes.replicated, modes.sharded, modes.cache_mode, storage__max_memory="16MiB")
-def test_a_healthy_cache_raises_no_alarm(scene, start_all):
-    """The nodes are idle at first, and then evict for longer than the doctor's trends of 10 seconds."""
-    nodes, rounds = start_all(), itertools.count()
+def test_a_healthy_cache_raises_no_alarm(scene, start_all, is_timed):
+    """The nodes are idle at first, and then evict for longer than the doctor's trends of 10 seconds.
+
+    On an idle machine, they have the default timers, and no check is excused.
+    """
+    if is_timed:
+        scene.timers = {}
+    nodes, rounds, excused = start_all(), itertools.count(), () if is_timed else SLOW_MACHINE
     for node in nodes:
         until(lambda node=node: node.metrics()["loomcache_doctor_problems"] == 0, "the findings of the start to end")
         healthy(node)
     prometheus = Prometheus(scene, *map(at, nodes))
 
     def is_silent():
-        assert not [one for one in findings(nodes[0]) if one["check"] not in SLOW_MACHINE]
+        assert not [one for one in findings(nodes[0]) if one["check"] not in excused]
         return True
 
     def has_evicted():
@@ -96,7 +101,8 @@ def test_a_healthy_cache_raises_no_alarm(scene, start_all):
     until(lambda: prometheus.query(f"timestamp(up) > {moment} + 2"), "the rules to have been evaluated again")
     timed_out = 'max_over_time(ALERTS{alertname="LoomcacheNodeDown"}[1h]) and on (instance) ' \
                 'max_over_time(scrape_duration_seconds[1h]) > 0.9'
-    assert not prometheus.query(f'max_over_time(ALERTS{{check!~"{"|".join(SLOW_MACHINE)}"}}[1h]) unless ({timed_out})')
+    assert not prometheus.query("max_over_time(ALERTS[1h])" if is_timed else
+                                f'max_over_time(ALERTS{{check!~"{"|".join(excused)}"}}[1h]) unless ({timed_out})')
     rules = [rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"]]
     assert {rule["name"]: rule["health"] for rule in rules} == dict.fromkeys(alerts(), "ok")
 

@@ -7,8 +7,9 @@
 #include "tools/loomctl/cli/print.h"
 #include "tools/loomctl/transfer/target.h"
 
-#define CHECK_ATTEMPTS 50u
-#define CHECK_PAUSE_MS 200u
+#define CHECK_ATTEMPTS 600u
+#define CHECK_PAUSE_MS 100u
+#define QUIET_ATTEMPTS 20u
 
 json_t *doctor_finding_json(const redisReply *finding)
 {
@@ -63,22 +64,23 @@ static void print_merged(const redisReply *list, size_t at)
 }
 
 /* print_healthy() also shows the size of a cluster, unless the user may not ask for it. */
-static void print_healthy(struct link *link, bool json)
+static void print_healthy(struct link *link, bool json, bool has_notes)
 {
-    char text[100] = "no problems found";
+    const char *verdict = has_notes ? "no problems found, but see the notes" : "no problems found";
+    char text[120];
     redisReply *status = NULL;
     uint64_t is_cluster = 0;
     struct error ignored;
 
+    snprintf(text, sizeof text, "%s", verdict);
     if (link_ask_info(link, "cluster", "cluster_enabled", &is_cluster, &ignored) == 0 &&
         is_cluster && link_ask(link, WORDS("LOOM.CLUSTER", "STATUS"), &status, &ignored) == 0) {
         const redisReply *nodes = link_field(status, "nodes", REDIS_REPLY_ARRAY);
         const redisReply *groups = link_field(status, "groups", REDIS_REPLY_ARRAY);
 
         if (nodes != NULL && groups != NULL)
-            snprintf(text, sizeof text, "%zu nodes, %zu %s with a leader; no problems found",
-                     nodes->elements, groups->elements,
-                     groups->elements == 1 ? "group" : "groups, each");
+            snprintf(text, sizeof text, "%zu nodes, %zu %s with a leader; %s", nodes->elements,
+                     groups->elements, groups->elements == 1 ? "group" : "groups, each", verdict);
     }
     freeReplyObject(status);
     if (!json) printf("ok    %s\n", text);
@@ -99,26 +101,29 @@ static bool report_unfinished_import(struct link *link, bool json)
     return true;
 }
 
-static bool has_running_check(const redisReply *list)
+static bool has_unchecked(const redisReply *list, const char *level)
 {
     for (size_t i = 0; i < list->elements; i++)
         if (slice_is(link_text(list->element[i], "check"), "restart_unchecked") &&
-            slice_is(link_text(list->element[i], "level"), "note"))
+            slice_is(link_text(list->element[i], "level"), level))
             return true;
     return false;
 }
 
-/* A node checks a changed file in the background, so that it delays no client. */
+/* A node checks its files in the background, so that it delays no client. */
 static int ask_until_checked(struct link *link, redisReply **ret, struct error *error)
 {
-    for (unsigned n = 1;; n++) {
-        int rc = link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("LOOM.DOCTOR"), ret, error);
+    int rc = link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("LOOM.DOCTOR"), ret, error);
 
-        if (rc != 0 || n == CHECK_ATTEMPTS || !has_running_check(*ret)) return rc;
+    for (unsigned n = 1; rc == 0 && n < CHECK_ATTEMPTS && has_unchecked(*ret, "note"); n++) {
+        if (n == QUIET_ATTEMPTS && isatty(STDERR_FILENO))
+            fputs("Waiting for the check of the WAL and the other files.\n", stderr);
         freeReplyObject(*ret);
         *ret = NULL;
         usleep(CHECK_PAUSE_MS * 1000);
+        rc = link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("LOOM.DOCTOR", "LAST"), ret, error);
     }
+    return rc;
 }
 
 int doctor_run(struct link *link, const struct ctl_args *args, struct error *error)
@@ -133,12 +138,16 @@ int doctor_run(struct link *link, const struct ctl_args *args, struct error *err
         if (args->json) print_json(doctor_finding_json(list->element[i]));
         else print_merged(list, i);
     }
+    bool is_incomplete = rc == 0 && (has_unchecked(list, "note") || has_unchecked(list, "warn"));
+    bool has_notes = rc == 0 && list->elements > 0;
+
     freeReplyObject(list);
-    if (rc == 0 && n_bad == 0) n_warnings += report_unfinished_import(link, args->json);
-    if (rc != 0 || n_bad + n_warnings > 0) {
-        if (n_bad == 0) return rc;
+    if (rc != 0) return rc;
+    if (n_bad > 0)
         return error_set(error, LOOM_E_STATE, "%zu problem%s found", n_bad, n_bad == 1 ? "" : "s");
-    }
-    print_healthy(link, args->json);
+    n_warnings += report_unfinished_import(link, args->json);
+    if (is_incomplete)
+        return error_set(error, LOOM_E_STATE, "the checks have not ended. Run the doctor again");
+    if (n_warnings == 0) print_healthy(link, args->json, has_notes);
     return 0;
 }

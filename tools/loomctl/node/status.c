@@ -94,7 +94,7 @@ static int status_read(struct link *link, struct status *s, struct error *error)
     s->n_timed = number(info, "recent_latency_commands");
     s->p50_us = number(info, "recent_latency_p50_usec");
     s->p99_us = number(info, "recent_latency_p99_usec");
-    if (link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("LOOM.DOCTOR", "LOCAL"), &s->findings,
+    if (link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("LOOM.DOCTOR", "LOCAL", "LAST"), &s->findings,
                      &(struct error){0}) != 0) {
         freeReplyObject(s->findings);
         s->findings = NULL;

@@ -291,11 +291,11 @@ void wal_cursor_free(struct wal_cursor *reading);
  * Thread: any. */
 int wal_read(struct wal *wal, uint64_t position, struct wal_cursor *reading, struct error *error);
 
-/* wal_scrub() verifies the checksums of about max_bytes of written frames in their files, from
- * *position on. It moves *position past the intact frames. It needs 128 KiB, whatever their size.
- * Errors: those of wal_read().
+/* wal_scrub() verifies the checksums of the written frames from *position to `until` in their
+ * files. It moves *position past the intact frames. It needs 128 KiB, whatever their size.
+ * Errors: those of wal_read(), but LOOM_E_BUSY if a file cannot be opened, which proves no damage.
  * Thread: any but an event-loop thread. */
-int wal_scrub(struct wal *wal, uint64_t *position, uint64_t max_bytes, struct error *error);
+int wal_scrub(struct wal *wal, uint64_t *position, uint64_t until, struct error *error);
 
 /* ---- offline: for loomctl ------------------------------------------------------------------ */
 

@@ -229,19 +229,22 @@ static int scrub_frame(struct wal_cursor *reading, uint64_t *position, uint64_t 
     return 0;
 }
 
-int wal_scrub(struct wal *wal, uint64_t *position, uint64_t max_bytes, struct error *error)
+int wal_scrub(struct wal *wal, uint64_t *position, uint64_t until, struct error *error)
 {
-    uint64_t until = MIN(*position + max_bytes, wal_atomic_load(&wal->written));
     struct wal_cursor reading = {0};
     int rc = 0;
 
+    until = MIN(until, wal_atomic_load(&wal->written));
     while (rc == 0 && *position < until) {
         pthread_mutex_lock(&wal->writing);
         const struct segment *found = find(wal, *position);
         const struct segment segment = found != NULL ? *found : (struct segment){0};
 
         pthread_mutex_unlock(&wal->writing);
-        rc = found != NULL ? open_segment(wal, &segment, &reading, error) : LOOM_E_INVALID;
+        rc = found != NULL
+                 ? open_segment(wal, &segment, &reading, error)
+                 : error_set(error, LOOM_E_INVALID, "no segment has position %" PRIu64, *position);
+        if (rc == LOOM_E_IO) rc = LOOM_E_BUSY;
         while (rc == 0 && *position < MIN(until, segment.end))
             rc = scrub_frame(&reading, position, segment.end, error);
     }
