@@ -309,6 +309,6 @@ void pg_disconnect(struct pg_connection *connection)
     PQfinish(connection->conn);
     connection->conn = NULL;
     connection->is_broken = connection->has_digest = false;
-    connection->statement_timeout_ms = 0;
+    connection->digest_ms = connection->statement_timeout_ms = 0;
     memset(connection->prepared, 0, sizeof connection->prepared);
 }

@@ -29,9 +29,9 @@ struct pg_connection {
     PGconn *conn;
     struct pg_connector *connector; /* The attempt to connect that is in progress, or NULL. */
     struct pg_prepared prepared[PG_N_STATEMENTS];
-    bool has_digest;                    /* True after pg_prepare_digest(). */
-    uint32_t statement_timeout_ms;      /* The setting of the session, or 0. */
-    uint64_t connected_ms, deadline_ms; /* These are times of monotonic_now_ms(). */
+    bool has_digest;                               /* True after pg_prepare_digest(). */
+    uint32_t statement_timeout_ms;                 /* The setting of the session, or 0. */
+    uint64_t connected_ms, deadline_ms, digest_ms; /* These are times of monotonic_now_ms(). */
     /* Unless it is NULL, on_wait(on_wait_arg) is called before each wait for a result, and at least
      * every 10 ms. It may move the deadline, or end the wait with pg_fail(). */
     void (*on_wait)(void *arg);

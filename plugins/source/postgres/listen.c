@@ -34,12 +34,16 @@ static const char analysis_sql[] =
     "ARRAY(SELECT DISTINCT m[1] "
     "  FROM regexp_matches(tree, ' :(?:var|const|result|funcresult)type ([0-9]+)', 'g') m), "
     /* The word 'now' can be parsed from any value by a cast through text, which is the only node
-     * with these two fields in a row. As a literal, it appears in the tree only as a constant. A
-     * digit ends it, as in 'today10:00'. Quotes can split it, and escapes can hide it. */
+     * with these two fields in a row. As a literal, it appears in the tree only as a constant.
+     * Anything but a letter ends it, as in 'today10:00'. Quotes can split it, and a backslash can
+     * split it, precede it or spell one of its letters. */
     "ARRAY(SELECT m[1] FROM regexp_matches(tree, ' :resulttype ([0-9]+) :resultcollid ', 'g') m "
-    "  UNION SELECT m[1] FROM regexp_matches(tree, ' :consttype ([0-9]+)', 'g') m "
-    "  WHERE $1 || regexp_replace($1, $$\"|'(\\s|--[^\\n]*)*'$$, '', 'g') ~* "
-    "    $$(?<![a-z]_?)(now|today|tomorrow|yesterday)(?!_?[a-z])|\\\\|&'$$), "
+    "  UNION SELECT m[1] FROM regexp_matches(tree, "
+    "    ' :consttype ([0-9]+) [^}]* :constisnull false ', 'g') m "
+    "  WHERE $1 ~* $$\\\\[0-9xu+]$$ OR "
+    "    $1 || ' ' || regexp_replace($1, $$[\"\\\\]|'(\\s|--[^\\n]*)*'$$, '', 'g') ~* format("
+    "      CASE WHEN $1 ~ $$\\\\$$ THEN '%s' ELSE '(?<![a-z])(%s)(?![a-z])' END, "
+    "      'now|today|tomorrow|yesterday')), "
     "CASE WHEN tree ~ ' :commandType (?!1 )' THEN 'changes rows' "
     /* A timetz (1266) that is parsed without an offset gets that of the current date. */
     "  WHEN tree ~ '[{]SQLVALUEFUNCTION :| :(const|result)type 1266 ' "
@@ -115,8 +119,8 @@ static const char faults_sql[] =
     "(date|timestamp(tz)?|interval)_(pl|mi|eq|ne|[lg][te])_(date|timestamp(tz)?|interval)|"
     "date_(add|subtract)|to_(date|timestamp)|make_timestamptz|overlaps|generate_series)$' "
     "    OR oid = 1388 END "
-    "  UNION ALL SELECT 4, 'it parses text as a date, which depends on the time if the text is "
-    "''now''. Use to_date() or to_timestamp()' "
+    "  UNION ALL SELECT 4, 'it casts text to a date, or has a date and a literal like ''now'' or "
+    "''\\x6e'', which depends on the time. Use to_date(text, format)' "
     "  FROM types WHERE is_suspect AND id IN (1082, 1083, 1114, 1184, 1266) "
     "  UNION ALL SELECT 4, format('a value of the type %s can change without its row. Remove it', "
     "    id::regtype) FROM types WHERE id < 16384 AND id::regtype::text ~ '^(reg|aclitem)' "
@@ -319,8 +323,11 @@ static bool analyze_load(struct pg_listener *listener)
 
     if (literals == NULL) return pg_fail(connection, "out of memory");
     pg_sql_blank_tokens(literals);
+    /* With UESCAPE, any character can begin an escape. */
+    const char *suspect =
+        pg_sql_has_token(listener->options->sql[PG_LOAD], "UESCAPE") ? "now" : literals;
     PGresult *analysis =
-        pg_query(connection, action, analysis_sql, (const char *[]){literals, NULL});
+        pg_query(connection, action, analysis_sql, (const char *[]){suspect, NULL});
     bool is_adopted = analysis != NULL && adopt_analysis(listener, analysis);
 
     free(literals);

@@ -3,7 +3,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "../common/monotonic.h"
 #include "batch.h"
+
+/* Under load, the digest that ends one batch also begins the next. */
+#define DIGEST_FRESH_MS 1
 
 /* read_fields() returns false if memory is exhausted. The caller must free `decoded`. */
 static bool read_fields(const PGresult *result, struct loom_slice *pairs, unsigned char **decoded,
@@ -88,8 +92,8 @@ static bool read_sync(struct pg_connection *connection)
     return is_sync;
 }
 
-/* If the first pass fails to compute the digest, the second tries again. */
-static bool read_digest(struct pg_call *call, bool is_last_pass)
+/* A failure to compute the digest counts as a difference, unless another attempt follows. */
+static bool read_digest(struct pg_call *call, bool may_retry)
 {
     PGresult *result = pg_next_result(call->connection);
 
@@ -99,33 +103,43 @@ static bool read_digest(struct pg_call *call, bool is_last_pass)
     bool is_known = PQntuples(result) == 1;
 
     if (is_known ? strcmp(PQgetvalue(result, 0, 0), call->worker->schema.proof.digest) != 0
-                 : is_last_pass)
+                 : !may_retry)
         call->options->has_unproven_rows = true;
-    call->needs_digest = !is_known;
+    call->connection->digest_ms = is_known ? monotonic_now_ms() : 0;
     PQclear(result);
     return true;
 }
 
-/* The digest follows the rows. In the first pass, their tables are then still locked. */
+/* With a listener, a digest follows the rows. In the first pass, their tables are then still
+ * locked. Another precedes them, because a slow row can delay or prevent that one. */
 static bool run_load_pass(struct pg_call *call, bool syncs_each)
 {
     struct pg_connection *connection = call->connection;
+    const struct pg_proof *proof = &call->worker->schema.proof;
     uint32_t n_rows = call->batch->n_rows, first = pg_next_unfinished(call, 0);
+    bool begins_with_digest = call->needs_digest && !syncs_each &&
+                              monotonic_now_ms() - connection->digest_ms > DIGEST_FRESH_MS;
 
     if (first == n_rows && !call->needs_digest) return true;
     /* The server would execute the rows even though no time remains to read the results. */
     if (!pg_check_deadline(connection)) return false;
+    if (begins_with_digest && !(pg_send_digest(connection, proof) && pg_send_sync(connection)))
+        return false;
     for (uint32_t i = first; i < n_rows; i = pg_next_unfinished(call, i + 1))
         if (!pg_send_row(connection, PG_LOAD, call->batch->rows[i]) ||
             (syncs_each && !pg_send_sync(connection)))
             return false;
-    if (call->needs_digest && !pg_send_digest(connection, &call->worker->schema.proof))
+    if ((call->needs_digest && !pg_send_digest(connection, proof)) || !pg_send_sync(connection))
         return false;
-    if (!pg_send_sync(connection)) return false;
+    if (begins_with_digest && !(read_digest(call, false) && read_sync(connection))) return false;
     for (uint32_t i = first; i < n_rows; i = pg_next_unfinished(call, i + 1))
         if (!read_loaded_row(call, i) || (syncs_each && !read_sync(connection))) return false;
-    if (call->needs_digest) call->batch->flush(call->batch);
-    return (!call->needs_digest || read_digest(call, syncs_each)) && read_sync(connection);
+    if (call->needs_digest) {
+        call->batch->flush(call->batch);
+        if (!read_digest(call, !syncs_each)) return false;
+        call->needs_digest = connection->digest_ms == 0;
+    }
+    return read_sync(connection);
 }
 
 /* An error makes the server skip the remaining rows of the first pass. A transaction for each row

@@ -14,6 +14,7 @@ from kit.modes import cache_mode, in_memory, on, replicated
 from kit.postgres import Postgres
 from kit.source_table import await_cached, total
 from kit.until import until
+from kit.wire import command
 
 CASES_PER_TEST = 8
 UUID = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
@@ -75,9 +76,11 @@ SUPPORTED = {
                         setup=f"ALTER TABLE t ADD {LONG} int DEFAULT 1; {{long}}"),
     "dates": Case("""SELECT concat(v, at::date, at + interval '1 day', at::timestamp, at::time, at::timetz,
                   at > date '2020-01-01') FROM t WHERE id = $1""", setup=TIMES),
-    "words": Case("""SELECT json_build_object('today_count', v, 'seen_today', date '2020-01-01', 'known',
+    "words": Case("""SELECT json_build_object('snow', v || '&', 'unknown', date '2020-01-01', 'known',
                   to_date(today->>'born', 'YYYY-MM-DD')) FROM t WHERE id = $1""", setup=TIMES),
     "temporary_schema": Case(setup="ALTER ROLE {name} SET search_path = {name}, pg_temp, public"),
+    "escapes": Case(r"SELECT concat(v, E'\n', at < '2020-01-01') FROM t WHERE id = $1", setup=TIMES),
+    "null_date": Case("SELECT concat(v, 'now', CASE WHEN id > 0 THEN at END) FROM t WHERE id = $1", setup=TIMES),
     "unparsed": Case("SELECT json_build_object('today', t) FROM t WHERE id = $1", setup=TIMES),
     "partitions": Case(table=PARTITIONS, change="UPDATE part SET v = 'new'"),
     "child": Case(setup="CREATE TABLE u () INHERITS (t); INSERT INTO u TABLE t; DELETE FROM ONLY t; {u}"),
@@ -122,9 +125,10 @@ REFUSED = {
         "period": "tstzrange(NULL, NULL) && '[now,)'", "parsed_period": "'[now,)'::text::tstzrange",
         "dollars": "$$now$$::text::timestamptz", "periods": "'{[2020-01-01,Tomorrow)}'::datemultirange",
         "days": "'{yesterday}'::date[]", "joined": "'today10:00'::timestamp", "zone": "'10:00'::timetz",
-        "stored": "nullif(v, v)::date", "computed": "('to' || 'day')::date", "stored_days": "ARRAY[nullif(v, v)]::date[]",
-        "stored_period": "nullif(v, v)::tsrange", "escaped": r"E'\x6eow'::date", "unicode": r"U&'!006eow' UESCAPE '!'::date",
-        "quoted": """'[n"o"w,)'::tsrange"""}.items()},
+        "stored": "nullif(v, v)::date", "computed": "('to' || 'day')::date", "stored_period": "nullif(v, v)::tsrange",
+        "stored_days": "ARRAY[nullif(v, v)]::date[]", "escaped": r"E'\x6eow'::date",
+        "underscore": "'at_now'::timestamptz", "tab": r"E'\tn\ow'::date",
+        "unicode": "U&'!006eow' UESCAPE '!'::date", "quoted": """'[n"o"w,)'::tsrange"""}.items()},
     "age": Case("SELECT concat(v, age(at)) FROM t WHERE id = $1", setup=TIMES, reason="the function age()"),
     "offset": Case("SELECT concat(v, at::time::timetz) FROM t WHERE id = $1", setup=TIMES, reason="function timetz()"),
     "sample": Case("SELECT v FROM t TABLESAMPLE system (100) WHERE id = $1", reason="TABLESAMPLE"),
@@ -188,12 +192,13 @@ GLOBAL_MIGRATIONS = {
 OR_OLD = "SELECT coalesce(min(v), 'old') FROM t WHERE id = $1"
 UNDONE = {
     "attached": Case(OR_OLD, table=PARTITIONS.replace("DEFAULT", "FOR VALUES IN (1)"),
-                     setup="CREATE TABLE u AS SELECT 2 id, 'new' v",
-                     change="ALTER TABLE t ATTACH PARTITION u FOR VALUES IN (2)", repair="ALTER TABLE t DETACH PARTITION u"),
+                     setup="CREATE TABLE u AS SELECT 2 id, 'new' v", repair="ALTER TABLE t DETACH PARTITION u",
+                     change="ALTER TABLE t ATTACH PARTITION u FOR VALUES IN (2)"),
     "shadowed": Case(OR_OLD, change="CREATE SCHEMA {name}_first; CREATE TABLE {name}_first.t AS SELECT 2 id, 'new' v",
                      repair="DROP SCHEMA {name}_first CASCADE"),
     "timezone": Case("SELECT CASE to_char(at, 'HH24') WHEN '09' THEN 'new' ELSE v END FROM t WHERE id = $1",
-                     setup=TIMES + "INSERT INTO t VALUES (2, 'old')", change=RELOAD("Asia/Tokyo"), repair=RELOAD("UTC")),
+                     setup=TIMES + "INSERT INTO t VALUES (2, 'old')", change=RELOAD("Asia/Tokyo"),
+                     repair=RELOAD("UTC")),
 }
 
 
@@ -309,6 +314,31 @@ def test_a_change_that_is_undone_between_two_heartbeats(scene, start_all, cases)
         schemas.sql(name, case.repair)
         until(lambda: wire.ask("GET", f"{name}:2") == b"old", "the value of the restored schema", 30)
     schemas.await_cached(name)
+
+
+@on(slow=(in_memory,))
+def test_a_change_that_is_undone_during_a_slow_load(scene, start_all):
+    """The digest at the end of the batch comes too late to see the change. The id 3 takes hours to load."""
+    case = UNDONE["timezone"]
+    case = dataclasses.replace(case, setup=case.setup + "; INSERT INTO t VALUES (3, 'old')", load=case.load + """
+        AND (SELECT count(*) FROM generate_series(0, id / 3 * 400000) a, generate_series(0, id / 3 * 400000) b) > 0""")
+    schemas = Schemas(scene, start_all, {"s": case}, "15s")
+    schemas.await_cached("s")
+    slow = ("FROM pg_stat_activity WHERE usename = 's' AND state = 'active' AND query ~ 'count.*400000' "
+            "AND query_start < now() - interval '0.2 s'")
+
+    def apply(change, zone):
+        schemas.sql("s", change)
+        until(lambda: schemas.database.sql("SHOW timezone") == [(zone,)], f"the time zone {zone}")
+
+    with schemas.nodes[0].wire() as wire:
+        apply(case.change, "Asia/Tokyo")
+        wire.send(command("MGET", "s:2", "s:3"))
+        until(lambda: schemas.database.sql(f"SELECT 1 {slow}"), "the slow row")
+        apply(case.repair, "UTC")
+        schemas.database.sql(f"DELETE FROM s.t WHERE id = 3; SELECT pg_cancel_backend(pid) {slow}")
+        wire.reply()
+        until(lambda: wire.ask("GET", "s:2") == b"old", "the value of the restored setting", 30)
 
 
 @on(slow=(in_memory,))
