@@ -18,7 +18,6 @@
 #define SNAPSHOT_BYTES_PER_MS 5000u
 #define SCRUB_STEP_BYTES (2u << 20)
 #define SCRUB_REQUESTED_STEP_BYTES (32u << 20)
-#define SCRUB_REST_FACTOR 10u /* A client that keeps asking must not occupy the disk. */
 #define SCRUB_EVERY_MS 3600000u
 #define FILES_MAX 4096u /* The permissions of further files are not checked. */
 #define SPARE_INODES 8u /* A segment and the small files need these, besides a snapshot. */
@@ -158,38 +157,36 @@ static void check_newest_snapshot(struct diagnosis *d, struct wal_node *w)
               w->dir, stamp == 0 ? "is missing or damaged" : "was changed by another program");
 }
 
-/* A round reads the part of the WAL that recovery would read: at full speed for LOOM.DOCTOR, and
- * otherwise slowly, once an hour. */
-static bool is_round_due(const struct diagnosis *d, const struct scrub_round *round,
-                         uint64_t now_ms)
+static int scrub_step(struct scrub_round *round, const struct wal_node *w, struct error *error)
 {
-    if (round->is_requested || round->has_failed) return false;
-    if (d->is_requested) return now_ms >= round->rests_until_ms;
-    return round->position >= round->end &&
-           (round->began_ms == 0 || now_ms - round->began_ms >= SCRUB_EVERY_MS);
+    uint64_t from = round->position = MAX(round->position, LOAD_RELAXED(w->recovery_from));
+    uint64_t until = MIN(
+        round->end, from + (round->is_requested ? SCRUB_REQUESTED_STEP_BYTES : SCRUB_STEP_BYTES));
+    int rc = wal_scrub(w->log, &round->position, until, error);
+
+    if (rc == 0 && round->position < until) round->end = 0; /* The rest is not written yet. */
+    round->has_failed = rc != 0 && round->position >= LOAD_RELAXED(w->recovery_from);
+    round->is_requested &= !round->has_failed && round->position < round->end;
+    return rc;
 }
 
-/* A round stays at a bad frame until that is repaired, or a snapshot has made it obsolete. */
+/* A round reads the part of the WAL that recovery would read: at full speed for LOOM.DOCTOR, and
+ * otherwise slowly, once an hour. It stays at a bad frame until that is repaired, or a snapshot has
+ * made it obsolete. */
 static void scrub_wal(struct diagnosis *d, const struct wal_node *w)
 {
     struct scrub_round *round = &wal_plugin_of(d->server)->scrub;
     uint64_t now_ms = clock_boot_ms();
     struct error error;
+    int rc = round->has_failed ? scrub_step(round, w, &error) : 0;
 
-    if (is_round_due(d, round, now_ms))
-        *round = (struct scrub_round){
-            .end = wal_position(w->log), .began_ms = now_ms, .is_requested = d->is_requested};
-    uint64_t from = round->position = MAX(round->position, LOAD_RELAXED(w->recovery_from));
-    uint64_t until = MIN(
-        round->end, from + (round->is_requested ? SCRUB_REQUESTED_STEP_BYTES : SCRUB_STEP_BYTES));
-    int rc = wal_scrub(w->log, &round->position, until, &error);
-
-    if (rc == 0 && round->position < until) round->end = 0; /* The rest is not written yet. */
-    round->has_failed = rc != 0 && round->position >= LOAD_RELAXED(w->recovery_from);
-    if (round->is_requested && (round->has_failed || round->position >= round->end)) {
-        now_ms = clock_boot_ms();
-        round->is_requested = false;
-        round->rests_until_ms = now_ms + SCRUB_REST_FACTOR * (now_ms - round->began_ms);
+    if (!round->has_failed) {
+        if (d->is_requested ? !round->is_requested
+                            : round->position >= round->end && now_ms >= round->next_ms)
+            *round = (struct scrub_round){.end = wal_position(w->log),
+                                          .next_ms = now_ms + SCRUB_EVERY_MS,
+                                          .is_requested = d->is_requested};
+        rc = scrub_step(round, w, &error);
     }
     d->is_unfinished |= round->is_requested;
     if (round->has_failed && (rc == LOOM_E_CORRUPT || rc == LOOM_E_IO))

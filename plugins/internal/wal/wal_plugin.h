@@ -47,8 +47,8 @@ struct checked_snapshot { /* The newest snapshot as the doctor first saw it (hea
 
 struct scrub_round { /* The doctor's reading of the WAL (health_checks.c). */
     uint64_t position, end;
-    uint64_t began_ms, rests_until_ms; /* These are times of clock_boot_ms(). */
-    bool is_requested;                 /* True while LOOM.DOCTOR waits for the end. */
+    uint64_t next_ms;  /* The next round begins then, by clock_boot_ms(), or on request. */
+    bool is_requested; /* True while LOOM.DOCTOR waits for the end. */
     bool has_failed;
 };
 

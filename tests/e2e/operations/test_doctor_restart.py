@@ -23,6 +23,11 @@ def write_mib(wire, n):
     assert set(ask_all(wire, [("SET", i, os.urandom(1 << 16)) for i in range(16 * n)])) == {"OK"}
 
 
+def flip(path, offset):
+    with open(path, "r+b") as file:
+        os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, offset)[0] ^ 1]), offset)
+
+
 def refusal(wire):
     return until(lambda: isinstance(said := wire.ask("SET", "k", "v"), Refused) and said, "a refused write", 10)
 
@@ -72,6 +77,27 @@ def test_a_loss_just_before_the_next_segment_does_not_end_the_node(scene):
         for i in range(8):
             until(lambda: wire.ask("SET", i, os.urandom(1 << 19)) == "OK", "a write")
     assert durable.restart().wire().ask("STRLEN", 7) == 1 << 19
+
+
+@pytest.mark.needs_wal
+@pytest.mark.parametrize("loss", ["directory", "copy"])
+def test_the_keys_can_be_exported_after_a_loss_under_load(scene, loss):
+    durable = Durable(scene, persistence__segment_size="4MiB")
+    late = [("SET", f"late{i}", os.urandom(1 << 16)) for i in range(24)]
+    with durable.start().wire() as wire:
+        write_mib(wire, 3)
+        spare = durable.directory / "prepared.tmp"
+        until(lambda: spare.exists() and spare.stat().st_blocks * 512 >= 4 * MIB, "the next segment to be ready")
+        LOSSES[loss](durable.directory)
+        replies = [wire.ask(*words) for words in late]
+        assert all(reply.startswith(("OK", "MISCONF")) for reply in replies), replies
+        refusal(wire)
+    ctl(durable.node, "export", scene.directory / "saved.rdb")
+    durable.node.stop(expect=4)
+    if loss == "copy":
+        shutil.rmtree(durable.directory)
+        durable.directory.with_name("former").rename(durable.directory)
+        assert durable.start().wire().ask("EXISTS", *(words[1] for words in late)) == replies.count("OK")
 
 
 @pytest.mark.needs_wal
@@ -168,9 +194,7 @@ def test_a_corrupt_frame_in_the_wal_of_a_running_node(scene):
         assert wire.ask("SET", "large", os.urandom(3 * MIB)) == wire.ask("SET", "k", "needle") == "OK"
         assert [findings(node) for _ in range(5)] == [[]] * 5
         segment, = (path for path in durable.segments() if b"needle" in path.read_bytes())
-        with open(segment, "r+b") as file:
-            file.seek(file.read().index(b"needle"))
-            file.write(b"N")
+        flip(segment, segment.read_bytes().index(b"needle"))
         finding(node, "data_files", f"corrupt WAL segment {segment.name}", "BGREWRITEAOF")
         assert save(wire) == "OK"
     healthy(node)
@@ -179,15 +203,17 @@ def test_a_corrupt_frame_in_the_wal_of_a_running_node(scene):
 
 
 @pytest.mark.needs_wal
-def test_the_first_run_reads_a_long_wal_to_its_end(scene):
+def test_each_run_reads_a_long_wal_to_its_end(scene):
     durable = Durable(scene, snapshot__entries=0, snapshot__wal_size="1GiB", persistence__segment_size="16MiB")
     with durable.start().wire() as wire:
         write_mib(wire, 40)
         assert wire.ask("SET", "k", "needle") == "OK"
-    with open(durable.segments()[-1], "r+b") as file:
-        file.seek(file.read().index(b"needle"))
-        file.write(b"N")
-    assert "corrupt WAL segment" in ctl(durable.node, "doctor", code=1)[0]
+    first, *_, last = durable.segments()
+    assert ctl(durable.node, "doctor")[0].startswith("ok")
+    flip(first, MIB), flip(last, last.read_bytes().index(b"needle"))
+    assert f"corrupt WAL segment {first.name}" in ctl(durable.node, "doctor", code=1)[0]
+    flip(first, MIB)
+    assert f"corrupt WAL segment {last.name}" in ctl(durable.node, "doctor", code=1)[0]
 
 
 @pytest.mark.needs_wal
