@@ -78,7 +78,7 @@ void reload_diagnose(struct diagnosis *d)
     if (*error != '\0')
         d->report(d, FINDING_WARN, NULL,
                   "the last reload has failed: %s The node still uses earlier settings. Remove "
-                  "the cause and run loomctl reload, or restart the node if that is needed",
+                  "the cause and run loomctl reload, or restart the node if the files are valid",
                   error);
     pthread_mutex_unlock(&reload_error_lock);
 }

@@ -125,11 +125,11 @@ static void run_history(struct call *call)
 }
 
 static const struct command doctor_commands[] = {
-    CMD_DEF(
-        "loom.doctor", run_doctor, -1, COMMAND_LOADING | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
-        "server", "1.0.0", "[LOCAL] [LAST]",
-        "Returns the findings of the health checks of all members, the worst first. With LAST, no new check of their files begins.",
-        .acl.categories = LOOM_CATEGORY_ADMIN, .acl.redis_commands = "info"),
+    CMD_DEF("loom.doctor", run_doctor, -1, COMMAND_LOADING | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
+            "server", "1.0.0", "[LOCAL] [LAST]",
+            "Returns the level, check, node and text of each finding, the worst first. LOCAL asks "
+            "no other member. LAST starts no new check of the files.",
+            .acl.categories = LOOM_CATEGORY_ADMIN, .acl.redis_commands = "info"),
     CMD_DEF("loom.history", run_history, -1, COMMAND_ADMIN | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
             "server", "1.0.0", "[LOCAL]",
             "Returns the recent starts, findings, elections and changes of all members, the newest "

@@ -1,7 +1,9 @@
 /* This file defines the module "scripting": its setting, its statistics and its hooks. */
 #include "core/server/module.h"
+#include "core/server/audit.h"
 
 #include "plugins/internal/scripting/api.h"
+#include "plugins/internal/scripting/script.h"
 #include "plugins/internal/scripting/scripting.h"
 
 extern const struct module scripting_module;
@@ -54,8 +56,17 @@ static int scripting_receive(void *cache, struct loom_slice message)
     return 0;
 }
 
+/* The audit plugin sees only the commands of clients. A script's client may be on another node. */
+static void scripting_report_flush(const struct call *call)
+{
+    if (server_of(call) != NULL)
+        audit_report(server_of(call), &(struct audit_event){AUDIT_COMMAND, .outcome = AUDIT_DONE},
+                     "in a script: %s", call->command->name);
+}
+
 static int scripting_attach(struct server *server, struct error *error)
 {
+    script_flushed = scripting_report_flush;
     if (server->cluster != NULL)
         server->broadcast->listen(server->cluster, BROADCAST_SCRIPT, scripting_receive,
                                   local_scripts_of(server));

@@ -128,6 +128,8 @@ bool script_move(struct script_run *run, enum script_need need, uint16_t slot);
 const char *script_check_keys(struct script_run *run, struct call *call);
 /* script_count_error() adds run->last_error to the statistics, and clears it. */
 void script_count_error(struct script_run *run);
+/* The server sets script_flushed at its start. It runs after a script has flushed a database. */
+extern void (*script_flushed)(const struct call *call);
 
 /* These functions implement the members `call` and `acl_check` of struct loom_script. */
 int script_call(struct loom_script *script, uint32_t argc, const struct loom_slice *argv,

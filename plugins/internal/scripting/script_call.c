@@ -7,7 +7,10 @@
 #include "core/store/pool.h"
 #include "plugins/internal/acl/renames.h"
 #include "plugins/internal/common/command_helpers.h"
+#include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/scripting/script.h"
+
+void (*script_flushed)(const struct call *call);
 
 /* ---- may it run? ----------------------------------------------------------------------------- */
 
@@ -294,6 +297,8 @@ static void nested_count(struct script_run *run, const struct call *call, struct
         if (has_run) METRIC_ADD(stats->calls, 1);
         else METRIC_ADD(stats->rejected, 1);
         if (has_run && error.data != NULL) METRIC_ADD(stats->failed, 1);
+        if (error.data == NULL && command_is_flush(call->command) && script_flushed != NULL)
+            script_flushed(call);
     }
     script_count_error(run);
     if (error.data != NULL)

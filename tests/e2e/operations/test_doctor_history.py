@@ -26,17 +26,19 @@ def event(node, kind, *parts):
 
 @in_every_mode()
 def test_changes_are_in_the_history_of_every_tool(start_all):
-    nodes = start_all()
+    nodes = start_all(database_DOT_1__sharded="false")
     with nodes[0].wire() as wire:
         assert wire.ask("PLUGIN", "SWAP", "eviction", "sieve") == "OK"
         assert wire.ask("CONFIG", "SET", "server.max_clients", 77) == "OK"
         assert wire.ask("CONFIG", "SET", "server.second_password", "hunter2")
-        assert wire.ask("FLUSHALL") == "OK"
+        assert wire.ask("FLUSHALL") == wire.ask("SELECT", 1) == "OK"
+        assert wire.ask("EVAL", "return redis.call('flushdb')", 0) == "OK"
         assert wire.ask("LOOM.HISTORY", "ALL").startswith("ERR syntax error")
     assert event(nodes[-1], "setting", "server.max_clients = 77")["level"] == "note"
     until(lambda: len({name for one in history(nodes[-1]) if one["text"] == "eviction.policy = sieve"
                        and one["kind"] == "swap" for name in one["nodes"]}) == len(nodes), "the swap on all nodes")
     event(nodes[-1], "command", "flushall, by the user default at 127.0.0.1:")
+    event(nodes[-1], "command", "in a script: flushdb")
     assert len({name for one in history(nodes[0], "--local") for name in one["nodes"]}) == 1
     assert history(nodes[0])[0]["kind"] == "start"
     printed = ctl(nodes[0], "history")[0]

@@ -204,8 +204,8 @@ static int report_results(struct link *link, redisReply *reply, bool json, const
     for (size_t i = 0; i < members->elements; i++) print_member_result(members->element[i], json);
     if (n_failed > 0)
         rc = error_set(error, LOOM_E_STATE,
-                       "the change is incomplete on %zu of %zu members. Remove the cause, and "
-                       "repeat the command",
+                       "the change is incomplete on %zu of %zu members. Remove the cause and "
+                       "repeat the command, or restart those that need it",
                        n_failed, members->elements);
     else if (!json) puts(done);
     freeReplyObject(reply);

@@ -134,13 +134,14 @@ static void print_frame_json(const struct scan_frame *f, const char *kind, const
 
 static void print_frame_text(const struct scan_frame *f, const char *kind, const char *summary)
 {
+    uint64_t index = f->frame.kind == WAL_META ? 0 : f->frame.index; /* Its vote is in `summary`. */
     char location[40];
 
     snprintf(location, sizeof location, "%" PRIx64 ":%" PRIu64, f->segment, f->offset);
     printf("%12" PRIu64 "  %-17s  %5u  %10" PRIu64 "  %4" PRIu64 "  %-7s  %8zu  %-20s  %s%s\n",
-           f->position, location, f->frame.group, f->frame.index, f->frame.term, kind,
-           f->frame.payload.len, f->timestamp_ms != 0 ? print_time(f->timestamp_ms).text : "-",
-           summary, f->last ? "" : " +");
+           f->position, location, f->frame.group, index, f->frame.term, kind, f->frame.payload.len,
+           f->timestamp_ms != 0 ? print_time(f->timestamp_ms).text : "-", summary,
+           f->last ? "" : " +");
 }
 
 /* join_payload() sets *ret to the payload that the frame completes, which may be empty. */
