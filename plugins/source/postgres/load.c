@@ -92,21 +92,28 @@ static bool read_sync(struct pg_connection *connection)
     return is_sync;
 }
 
-/* A failure to compute the digest counts as a difference, unless another attempt follows. */
-static bool read_digest(struct pg_call *call, bool may_retry)
+/* An error ends the session if the digest is required. Otherwise it leaves digest_ms at 0. */
+static bool read_digest(struct pg_call *call, bool is_required)
 {
-    PGresult *result = pg_next_result(call->connection);
+    struct pg_connection *connection = call->connection;
+    char reason[PG_MESSAGE_BYTES];
 
-    if (result == NULL) return false;
-    PQclear(result);
-    if ((result = pg_next_result(call->connection)) == NULL) return false;
-    bool is_known = PQntuples(result) == 1;
+    connection->digest_ms = 0;
+    for (int i = 0; i < 2; i++) {
+        PGresult *result = pg_next_result(connection);
 
-    if (is_known ? strcmp(PQgetvalue(result, 0, 0), call->worker->schema.proof.digest) != 0
-                 : !may_retry)
-        call->options->has_unproven_rows = true;
-    call->connection->digest_ms = is_known ? monotonic_now_ms() : 0;
-    PQclear(result);
+        if (result == NULL) return false;
+        if (i == 1 && PQntuples(result) == 1) {
+            connection->digest_ms = monotonic_now_ms();
+            if (strcmp(PQgetvalue(result, 0, 0), call->worker->schema.proof.digest) != 0)
+                call->options->has_unproven_rows = true;
+        } else if (is_required && PQresultStatus(result) != PGRES_TUPLES_OK) {
+            pg_error_describe(result, reason);
+            pg_fail(connection, "cannot read the catalog in PostgreSQL: %s", reason);
+        }
+        PQclear(result);
+        if (connection->is_broken) return false;
+    }
     return true;
 }
 
@@ -131,12 +138,12 @@ static bool run_load_pass(struct pg_call *call, bool syncs_each)
             return false;
     if ((call->needs_digest && !pg_send_digest(connection, proof)) || !pg_send_sync(connection))
         return false;
-    if (begins_with_digest && !(read_digest(call, false) && read_sync(connection))) return false;
+    if (begins_with_digest && !(read_digest(call, true) && read_sync(connection))) return false;
     for (uint32_t i = first; i < n_rows; i = pg_next_unfinished(call, i + 1))
         if (!read_loaded_row(call, i) || (syncs_each && !read_sync(connection))) return false;
     if (call->needs_digest) {
         call->batch->flush(call->batch);
-        if (!read_digest(call, !syncs_each)) return false;
+        if (!read_digest(call, false)) return false;
         call->needs_digest = connection->digest_ms == 0;
     }
     return read_sync(connection);

@@ -342,6 +342,20 @@ def test_a_change_that_is_undone_during_a_slow_load(scene, start_all):
 
 
 @on(slow=(in_memory,))
+def test_the_end_of_an_idle_session_drops_no_row(scene, start_all):
+    schemas = Schemas(scene, start_all, {"s": Case()}, "5s")
+    schemas.await_cached("s")
+    n_dropped = total(schemas.nodes, "source_s_dropped_rows")
+    sessions = "FROM pg_stat_activity WHERE usename = 's' AND query ~ '^PREPARE {}'".format
+    assert schemas.database.sql(f"SELECT pg_terminate_backend(pid, 30000) {sessions('transient')}") == [(True,)]
+    assert schemas.nodes[0].wire().ask("GET", "s:2") is None
+    heartbeats = set()
+    last_heartbeat = f"SELECT query_start {sessions('heartbeat')} AND state = 'idle'"
+    until(lambda: heartbeats.update(schemas.database.sql(last_heartbeat)) or len(heartbeats) > 2, "two more heartbeats")
+    assert total(schemas.nodes, "source_s_dropped_rows") == n_dropped
+
+
+@on(slow=(in_memory,))
 def test_a_node_tells_the_others_when_its_own_sessions_have_been_replaced(scene, start_all):
     """Its old sessions may have loaded rows for a node that had already noticed the new search_path."""
     schemas = Schemas(scene, start_all, {"path": MIGRATIONS["path"]}, "1s")
