@@ -23,6 +23,14 @@ def write_mib(wire, n):
     assert set(ask_all(wire, [("SET", i, os.urandom(1 << 16)) for i in range(16 * n)])) == {"OK"}
 
 
+def nearly_fill_segment(durable, wire):
+    """Fills 3 of 4 MiB, and returns the file of the next segment when that is ready."""
+    spare = durable.directory / "prepared.tmp"
+    write_mib(wire, 3)
+    until(lambda: spare.exists() and spare.stat().st_blocks * 512 >= 4 * MIB, "the next segment to be ready")
+    return spare
+
+
 def flip(path, offset):
     with open(path, "r+b") as file:
         os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, offset)[0] ^ 1]), offset)
@@ -85,9 +93,7 @@ def test_the_keys_can_be_exported_after_a_loss_under_load(scene, loss):
     durable = Durable(scene, persistence__segment_size="4MiB")
     late = [("SET", f"late{i}", os.urandom(1 << 16)) for i in range(24)]
     with durable.start().wire() as wire:
-        write_mib(wire, 3)
-        spare = durable.directory / "prepared.tmp"
-        until(lambda: spare.exists() and spare.stat().st_blocks * 512 >= 4 * MIB, "the next segment to be ready")
+        nearly_fill_segment(durable, wire)
         LOSSES[loss](durable.directory)
         replies = [wire.ask(*words) for words in late]
         assert all(reply.startswith(("OK", "MISCONF")) for reply in replies), replies
@@ -98,6 +104,25 @@ def test_the_keys_can_be_exported_after_a_loss_under_load(scene, loss):
         shutil.rmtree(durable.directory)
         durable.directory.with_name("former").rename(durable.directory)
         assert durable.start().wire().ask("EXISTS", *(words[1] for words in late)) == replies.count("OK")
+
+
+@pytest.mark.needs_wal
+def test_a_loss_during_a_rotation(scene):
+    hangs = scene.directory / "hangs"
+    durable = Durable(scene, env=preloaded(sync_hangs=hangs), persistence__segment_size="4MiB",
+                      persistence__sync="never")
+    with durable.start().wire() as wire:
+        spare = nearly_fill_segment(durable, wire)
+        hangs.touch()
+        wire.send(command("SET", "late", os.urandom(MIB)))
+        until(lambda: any(spare.read_bytes()[:64]), "the header of the next segment")
+        away = durable.directory.rename(scene.directory / "away")
+        hangs.unlink()
+        assert wire.reply() == "OK"
+    ctl(durable.node, "export", scene.directory / "saved.rdb")
+    durable.node.kill()
+    away.rename(durable.directory)
+    assert durable.start().wire().ask("STRLEN", "late") == MIB
 
 
 @pytest.mark.needs_wal

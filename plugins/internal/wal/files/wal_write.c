@@ -260,6 +260,7 @@ static int grow_segment(struct wal *wal, uint64_t bytes, struct error *error)
     int rc = disk_zero(wal->settings.disk, wal->fd, segment->bytes, segment->bytes + bytes);
 
     if (rc != 0) return error_set(error, LOOM_E_NOSPACE, "WAL lost: %s is gone", wal->dir);
+    segment->sealed = false; /* A rotation may have failed halfway. The frames replace its seal. */
     segment->bytes += bytes;
     METRIC_ADD(wal->stats.disk_bytes, bytes);
     return 0;
@@ -273,8 +274,7 @@ int wal_write_pending(struct wal *wal, bool strict, struct error *error)
         int rc;
 
         if (bytes > 0) rc = write_run(wal, bytes, error);
-        else if (!current(wal)->sealed && !wal_has_directory(wal))
-            rc = grow_segment(wal, first_bytes, error);
+        else if (!wal_has_directory(wal)) rc = grow_segment(wal, first_bytes, error);
         else rc = wal_rotate(wal, first_bytes, strict, error);
         if (rc == LOOM_E_NOSPACE) return set_stuck(wal, true, rc);
         if (rc != 0) return rc;
