@@ -57,11 +57,11 @@ static int scripting_receive(void *cache, struct loom_slice message)
 }
 
 /* The audit plugin sees only the commands of clients. A script's client may be on another node. */
-static void scripting_report_flush(const struct call *call)
+static void scripting_report_flush(const struct command *flush, const struct call *call)
 {
     if (server_of(call) != NULL)
         audit_report(server_of(call), &(struct audit_event){AUDIT_COMMAND, .outcome = AUDIT_DONE},
-                     "in a script: %s", call->command->name);
+                     "in a script: %s", flush->name);
 }
 
 static int scripting_attach(struct server *server, struct error *error)

@@ -57,9 +57,11 @@ static bool script_must_stop(struct loom_script *script)
 
 static void script_roll_back(struct loom_script *script)
 {
-    const struct unit *unit = &script_run_of(script)->unit;
+    struct script_run *run = script_run_of(script);
 
-    if (unit->has_savepoint) effects_roll_back(&unit->savepoint);
+    if (!run->unit.has_savepoint) return;
+    effects_roll_back(&run->unit.savepoint);
+    run->flush = NULL;
 }
 
 void script_announce(struct server *server)
@@ -260,6 +262,8 @@ static void reply_killed(struct script_run *run)
     unit_reply_stopped(&run->unit, run->api_call.reply_start, true);
 }
 
+void (*script_flushed)(const struct command *flush, const struct call *call);
+
 void script_end(struct script_run *run)
 {
     const struct call *call = run->api_call.call;
@@ -274,6 +278,7 @@ void script_end(struct script_run *run)
         script_scope->is_preview = false;
     }
     if (unit_end(&run->unit, start) != UNIT_RUNS) run->api_call.failed = true;
+    else if (run->flush != NULL && script_flushed != NULL) script_flushed(run->flush, call);
     if (run->locks != NULL && run->locks->has_conflict && run->unit.slow.is_killed)
         reply_killed(run);
     if (call->reply->bytes == start || call->reply->at[start] != '-') script_count_error(run);

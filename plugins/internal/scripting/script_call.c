@@ -10,8 +10,6 @@
 #include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/scripting/script.h"
 
-void (*script_flushed)(const struct call *call);
-
 /* ---- may it run? ----------------------------------------------------------------------------- */
 
 static bool nested_is(const struct command *def, const char *name)
@@ -297,8 +295,6 @@ static void nested_count(struct script_run *run, const struct call *call, struct
         if (has_run) METRIC_ADD(stats->calls, 1);
         else METRIC_ADD(stats->rejected, 1);
         if (has_run && error.data != NULL) METRIC_ADD(stats->failed, 1);
-        if (error.data == NULL && command_is_flush(call->command) && script_flushed != NULL)
-            script_flushed(call);
     }
     script_count_error(run);
     if (error.data != NULL)
@@ -350,6 +346,10 @@ int script_call(struct loom_script *script, uint32_t argc, const struct loom_sli
     nested_run(run, &call);
     int rc = nested_result(run, &call, ret);
 
-    if (rc == 0) nested_count(run, &call, *ret);
-    return rc;
+    if (rc != 0) return rc;
+    nested_count(run, &call, *ret);
+    if (command_is_flush(call.command) && *ret->data != '-' &&
+        (run->flush == NULL || call.command->shape == SHAPE_ALL_DBS))
+        run->flush = call.command;
+    return 0;
 }

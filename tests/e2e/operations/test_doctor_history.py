@@ -46,6 +46,16 @@ def test_changes_are_in_the_history_of_every_tool(start_all):
     assert "server.max_clients = 77" in [one["text"] for one in Console(nodes[0]).get("history")["events"]]
 
 
+def test_a_script_has_one_event_for_the_flushes_that_remain(scene):
+    node = scene.node(server__transaction_max="1MiB")
+    with node.wire() as wire:
+        assert wire.ask("SET", "k", 1) == "OK"
+        wire.ask("EVAL", "redis.call('flushdb') for i = 1, 99 do redis.call('set', i, string.rep('x', 1e5)) end", 0)
+        assert wire.ask("GET", "k") == b"1"
+        wire.ask("EVAL", "for i = 1, 9 do redis.call(i == 5 and 'flushall' or 'flushdb') end", 0)
+    assert [one["text"] for one in history(node) if one["kind"] == "command"] == ["in a script: flushall"]
+
+
 def test_a_flood_of_one_kind_displaces_no_other(scene):
     node = scene.node()
     with node.wire() as wire:
