@@ -6,16 +6,23 @@ from kit.until import until
 SLOW_MACHINE = "slow_replies", "disk_slow", "node_suspected", "node_silent"
 
 
-def findings(node, *words):
-    """Returns a dict with the level, check, node and text of each finding, once the checks have ended."""
-    def ask(*last):
-        reply = wire.ask("LOOM.DOCTOR", *words, *last)
+def complete_findings(ask):
+    """Returns a dict with the level, check, node and text of each finding, once the checks have ended.
+
+    ask(*words) sends LOOM.DOCTOR with these further words.
+    """
+    def attempt(*words):
+        reply = ask(*words)
         assert isinstance(reply, list), reply
         found = [as_map(flat) for flat in reply]
         return not any((one["level"], one["check"]) == ("note", "restart_unchecked") for one in found) and [found]
 
+    return (attempt() or until(lambda: attempt("LAST"), "the checks of the files to end", 60))[0]
+
+
+def findings(node, *words):
     with node.wire(limit_s=30) as wire:
-        return (ask() or until(lambda: ask("LAST"), "the checks of the files to end", 60))[0]
+        return complete_findings(lambda *last: wire.ask("LOOM.DOCTOR", *words, *last))
 
 
 def report(node):

@@ -7,7 +7,8 @@ import shutil
 import threading
 
 from kit import cgroup, loomctl, where
-from kit.cluster import Cluster, as_map, parse_status
+from kit.cluster import Cluster, parse_status
+from kit.doctor import complete_findings
 from kit.network import Network
 from kit.preload import preloaded
 from kit.pressure import MIB
@@ -44,7 +45,7 @@ def view(node):
 
 
 def findings(node):
-    return [as_map(flat) for flat in ask(node, "LOOM.DOCTOR")]
+    return complete_findings(lambda *words: ask(node, "LOOM.DOCTOR", *words))
 
 
 def control(node, *words):
