@@ -1,4 +1,5 @@
 """This module starts, stops and observes the nodes of a run, in the same way for every mode."""
+import collections
 import contextlib
 import pathlib
 import random
@@ -72,6 +73,7 @@ class Deployment:
         self.running = {}  # These nodes must not exit.
         self.may_crash = False  # While this is True, the operation that has set it restarts the nodes.
         self.latest = None
+        self.n_starts = collections.Counter()  # By the name of the node.
         self.plugin_directory = scene.directory / "plugins"
         self.plugin_directory.mkdir()
         self.changed_settings = {}  # These override the configuration when a node starts.
@@ -97,6 +99,7 @@ class Deployment:
             node = self.launch(i, machine)
         node.name = f"{self.cluster.name(i)} ({node.err_path.name})"
         self.note(f"started {node.name} with {machine}")
+        self.n_starts[self.cluster.name(i)] += 1
         self.running[i] = self.latest = node
 
     def launch(self, i, machine):
@@ -189,9 +192,14 @@ class Deployment:
         return True
 
     def is_healthy(self):
-        """Returns True if no member has a finding. Raises Unavailable with the findings otherwise."""
+        """Returns True if no member has a finding. Raises Unavailable with the findings otherwise.
+
+        Three restarts of a node are rightly reported for ten minutes.
+        """
+        n_starts = self.n_starts if self.config.has_peers else collections.defaultdict(self.n_starts.total)
         for node in self.nodes():
-            if found := findings(node):
+            if found := [one for one in findings(node)
+                         if one["check"] != "repeated_crashes" or n_starts[one["node"]] <= 3]:
                 raise Unavailable(f"{node.name}: {found}")
         return True
 
