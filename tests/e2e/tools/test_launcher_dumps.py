@@ -326,7 +326,8 @@ def test_a_dump_waits_until_the_wal_has_its_data(scene):
 @pytest.mark.slow
 def test_a_dump_leaves_the_disk_space_of_the_wal(scene):
     disk = SmallDisk(scene)
-    node = launcher.start(scene, "--dir", disk.at)
+    # A snapshot that begins by itself would take some of the space that the test leaves.
+    node = launcher.start(scene, "--dir", disk.at, env={"LOOMCACHE_SNAPSHOT_ENTRIES": "0"})
     wire = node.wire()
     do(wire, ("SET", "a", 1), ("SAVE",), ("SETRANGE", "sparse", 45 * MIB, "x"))
     content = (disk.at / "dump.rdb").read_bytes()
