@@ -56,12 +56,20 @@ static int scripting_receive(void *cache, struct loom_slice message)
     return 0;
 }
 
-/* The audit plugin sees only the commands of clients. A script's client may be on another node. */
+static void audit_flush(void *server, struct loom_slice name)
+{
+    audit_report(server, &(struct audit_event){AUDIT_COMMAND, .outcome = AUDIT_DONE},
+                 "in a script: %.*s", (int)name.len, name.data);
+}
+
+/* The audit plugin sees only the commands of clients. A script's client may be on another node. The
+ * event waits for the commit, because the script or a transaction around it may be rolled back. */
 static void scripting_report_flush(const struct command *flush, const struct call *call)
 {
-    if (server_of(call) != NULL)
-        audit_report(server_of(call), &(struct audit_event){AUDIT_COMMAND, .outcome = AUDIT_DONE},
-                     "in a script: %s", flush->name);
+    const struct loom_slice name = slice_of_text(flush->name);
+
+    if (server_of(call) != NULL && !effects_hold(audit_flush, server_of(call), &name, 1))
+        audit_flush(server_of(call), name);
 }
 
 static int scripting_attach(struct server *server, struct error *error)

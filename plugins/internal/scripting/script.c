@@ -277,8 +277,8 @@ void script_end(struct script_run *run)
         script_roll_back(&run->public);
         script_scope->is_preview = false;
     }
+    if (run->flush != NULL && script_flushed != NULL) script_flushed(run->flush, call);
     if (unit_end(&run->unit, start) != UNIT_RUNS) run->api_call.failed = true;
-    else if (run->flush != NULL && script_flushed != NULL) script_flushed(run->flush, call);
     if (run->locks != NULL && run->locks->has_conflict && run->unit.slow.is_killed)
         reply_killed(run);
     if (call->reply->bytes == start || call->reply->at[start] != '-') script_count_error(run);

@@ -129,7 +129,7 @@ bool script_move(struct script_run *run, enum script_need need, uint16_t slot);
 const char *script_check_keys(struct script_run *run, struct call *call);
 /* script_count_error() adds run->last_error to the statistics, and clears it. */
 void script_count_error(struct script_run *run);
-/* The server sets script_flushed at its start. It runs when a script ends whose flush remains. */
+/* The server sets script_flushed at its start. It runs before a script with a flush ends. */
 extern void (*script_flushed)(const struct command *flush, const struct call *call);
 
 /* These functions implement the members `call` and `acl_check` of struct loom_script. */

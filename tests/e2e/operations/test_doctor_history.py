@@ -8,7 +8,7 @@ from kit.console import Console
 from kit.doctor import finding, findings, healthy
 from kit.durable import Durable, ask_all
 from kit.loomctl import ctl, rows
-from kit.modes import cache_mode, in_every_mode, on, replicated
+from kit.modes import cache_mode, in_every_mode, in_memory, on, replicated, with_a_wal
 from kit.preload import Clock
 from kit.until import until
 from kit.wire import command
@@ -46,13 +46,17 @@ def test_changes_are_in_the_history_of_every_tool(start_all):
     assert "server.max_clients = 77" in [one["text"] for one in Console(nodes[0]).get("history")["events"]]
 
 
-def test_a_script_has_one_event_for_the_flushes_that_remain(scene):
-    node = scene.node(server__transaction_max="1MiB")
+@on(in_memory, with_a_wal, slow=(replicated,), server__transaction_max="1MiB")
+def test_a_script_has_one_event_for_the_flushes_that_remain(start):
+    """With several Raft groups, and in cache mode, a script cannot flush."""
+    node = start()
+    fill = "for i = 1, 99 do redis.call('set', KEYS[1], string.rep(i, 1e5)) end"
     with node.wire() as wire:
         assert wire.ask("SET", "k", 1) == "OK"
-        wire.ask("EVAL", "redis.call('flushdb') for i = 1, 99 do redis.call('set', i, string.rep('x', 1e5)) end", 0)
+        wire.ask("EVAL", f"redis.call('flushdb') {fill}", 1, "k")
+        ask_all(wire, [("MULTI",), ("EVAL", "redis.call('flushdb')", 1, "k"), ("EVAL", fill, 1, "k"), ("EXEC",)])
         assert wire.ask("GET", "k") == b"1"
-        wire.ask("EVAL", "for i = 1, 9 do redis.call(i == 5 and 'flushall' or 'flushdb') end", 0)
+        wire.ask("EVAL", "for i = 1, 9 do redis.call(i == 5 and 'flushall' or 'flushdb') end", 1, "k")
     assert [one["text"] for one in history(node) if one["kind"] == "command"] == ["in a script: flushall"]
 
 
