@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "core/base/mem.h"
-#include "plugins/internal/common/disk.h"
+#include "plugins/internal/disk/disk_owned.h"
 
 void chain_writer_close(struct chain_writer *writer)
 {
@@ -33,6 +33,11 @@ static int open_file(struct chain_writer *writer, uint64_t seq, int flags, struc
     struct stat st;
 
     chain_writer_close(writer);
+    if (disk_owned_is_foreign(writer->settings->dir))
+        return error_set(
+            error, LOOM_E_IO,
+            "cannot open audit log file in %.300s: the data directory has been replaced",
+            writer->settings->dir);
     writer->fd = open(chain_path(writer->settings->dir, writer->chain, seq, path),
                       O_RDWR | O_APPEND | O_CLOEXEC | O_NOFOLLOW | flags, 0640);
     if (writer->fd < 0 || fstat(writer->fd, &st) != 0)
@@ -136,7 +141,7 @@ static void remove_old(const struct chain_writer *writer)
     if (fd < 0) return;
     if (fsync(fd) == 0 && n_keep != 0 && chain_list(dir, writer->chain, &files, &n, NULL) == 0)
         for (size_t i = 0; i + n_keep < n && files[i] < writer->head.first; i++)
-            unlink(chain_path(dir, writer->chain, files[i], path));
+            disk_owned()->ops->unlink(disk_owned(), chain_path(dir, writer->chain, files[i], path));
     mem_free(MEM_OTHER, files);
     close(fd);
 }

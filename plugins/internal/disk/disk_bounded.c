@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
@@ -32,6 +33,10 @@ static int job_execute(struct file_job *job)
 {
     char path[sizeof job->path + NAME_MAX + 1];
 
+    if (disk_owned_is_foreign(job->path)) {
+        job->step = "write into the replaced data directory, at";
+        return -ESTALE;
+    }
     if (job->file == OPERATOR_FILE)
         return disk_rewrite(job->path, job->data, job->bytes, &job->step);
     if (!job->deletes)
@@ -40,7 +45,8 @@ static int job_execute(struct file_job *job)
     snprintf(path, sizeof path, "%s/%s", job->path, state_file_name(job->file));
     int rc = disk_owned()->ops->unlink(disk_owned(), path);
 
-    return rc == -ENOENT ? 0 : rc;
+    /* A directory that has been moved away still has the file. */
+    return rc == -ENOENT && access(job->path, F_OK) == 0 ? 0 : rc;
 }
 
 static void *job_thread(void *arg)

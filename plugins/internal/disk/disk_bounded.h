@@ -21,7 +21,7 @@
  * file instead. */
 int disk_bounded_save(const char *dir, enum state_file file, struct loom_slice body,
                       uint32_t wait_ms);
-/* disk_bounded_rewrite() is disk_rewrite(). */
+/* disk_bounded_rewrite() is disk_rewrite(). Both return -ESTALE if disk_owned_is_foreign(). */
 int disk_bounded_rewrite(const char *path, const void *at, size_t bytes, const char **ret_step,
                          uint32_t wait_ms);
 

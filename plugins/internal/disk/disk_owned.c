@@ -2,69 +2,73 @@
 #include "plugins/internal/disk/disk_owned.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
 #include <limits.h>
 #include <pthread.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
-struct claim {
-    char dir[PATH_MAX]; /* It is empty if there is no claim. */
-    struct stat status;
-};
-
-static pthread_mutex_t claim_lock = PTHREAD_MUTEX_INITIALIZER;
-static struct claim present_claim;
+static char claimed_dir[PATH_MAX];
+static _Atomic int claimed_fd = -1; /* It stays open, so that no other directory gets its inode. */
 static struct disk_ops owned_ops;
 
 int disk_owned_claim(const char *dir)
 {
-    struct claim claim = {0};
+    ASSERT(claimed_fd < 0);
+    int fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
 
-    if (dir != NULL && stat(dir, &claim.status) != 0) return -errno;
-    if (dir != NULL) snprintf(claim.dir, sizeof claim.dir, "%s", dir);
-    pthread_mutex_lock(&claim_lock);
-    present_claim = claim;
-    pthread_mutex_unlock(&claim_lock);
+    if (fd < 0) return -errno;
+    snprintf(claimed_dir, sizeof claimed_dir, "%s", dir);
+    claimed_fd = fd;
     return 0;
 }
 
-static bool is_foreign(const char *path)
+/* resolve() returns the real path of a file or, if there is none yet, that of its directory. */
+static bool resolve(const char *path, char ret[PATH_MAX])
 {
-    pthread_mutex_lock(&claim_lock);
-    const struct claim claim = present_claim;
+    char copy[PATH_MAX];
 
-    pthread_mutex_unlock(&claim_lock);
-    size_t n = strlen(claim.dir);
-    struct stat now;
+    snprintf(copy, sizeof copy, "%s", path);
+    return realpath(path, ret) != NULL || realpath(dirname(copy), ret) != NULL;
+}
 
-    if (n == 0 || strncmp(path, claim.dir, n) != 0 || (path[n] != '/' && path[n] != '\0'))
+bool disk_owned_is_foreign(const char *path)
+{
+    char dir[PATH_MAX], real[PATH_MAX];
+    int fd = claimed_fd;
+
+    /* If the path leads nowhere, a call fails by itself, and with the kernel's own error. */
+    if (fd < 0 || disk_real()->ops->size_at(disk_real(), claimed_dir, fd) != -ESTALE ||
+        realpath(claimed_dir, dir) == NULL || !resolve(path, real))
         return false;
-    /* If the path leads nowhere, the call fails by itself, and with the kernel's own error. */
-    return stat(claim.dir, &now) == 0 &&
-           (now.st_ino != claim.status.st_ino || now.st_dev != claim.status.st_dev);
+    size_t n = strlen(dir);
+
+    return strncmp(real, dir, n) == 0 && (real[n] == '/' || real[n] == '\0');
 }
 
 static int owned_open(struct disk *disk, const char *path, enum disk_open_mode how)
 {
     bool writes = how != DISK_READ && how != DISK_DIRECTORY;
 
-    return writes && is_foreign(path) ? -ENOENT : disk_real()->ops->open(disk, path, how);
+    return writes && disk_owned_is_foreign(path) ? -ENOENT
+                                                 : disk_real()->ops->open(disk, path, how);
 }
 
 static int owned_rename(struct disk *disk, const char *from, const char *to)
 {
-    return is_foreign(to) ? -ENOENT : disk_real()->ops->rename(disk, from, to);
+    return disk_owned_is_foreign(to) ? -ENOENT : disk_real()->ops->rename(disk, from, to);
 }
 
 static int owned_unlink(struct disk *disk, const char *path)
 {
-    return is_foreign(path) ? -ENOENT : disk_real()->ops->unlink(disk, path);
+    return disk_owned_is_foreign(path) ? -ENOENT : disk_real()->ops->unlink(disk, path);
 }
 
 static int owned_make_dir(struct disk *disk, const char *dir)
 {
-    return is_foreign(dir) ? -ENOENT : disk_real()->ops->make_dir(disk, dir);
+    return disk_owned_is_foreign(dir) ? -ENOENT : disk_real()->ops->make_dir(disk, dir);
 }
 
 static void owned_init(void)

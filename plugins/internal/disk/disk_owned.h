@@ -14,9 +14,13 @@
 
 struct disk *disk_owned(void);
 
-/* disk_owned_claim() makes the directory that is now at `dir` the node's own. The caller must keep
- * it open, so that its inode is not reused, and must spell later paths as `dir` and a slash. NULL
- * ends the claim. The result is 0 or a negative errno. */
+/* disk_owned_claim() makes the directory that is now at `dir` the node's own, until the process
+ * ends. Call it at most once. The result is 0 or a negative errno. */
 int disk_owned_claim(const char *dir);
+
+/* disk_owned_is_foreign() returns true if the path, however it is spelled, leads into such a
+ * directory. Code that changes files without a struct disk must ask it first. It takes no lock, so
+ * the handler of a crash may call it. */
+bool disk_owned_is_foreign(const char *path);
 
 #endif

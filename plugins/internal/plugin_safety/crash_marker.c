@@ -11,6 +11,7 @@
 #include "core/base/log.h"
 #include "core/plugin/attribution.h"
 #include "plugins/internal/advisor/api.h"
+#include "plugins/internal/disk/disk_owned.h"
 #include "plugins/internal/plugin_safety/plugin_safety.h"
 
 #define UNFINISHED_STARTS_MAX 2
@@ -38,7 +39,7 @@ static uint64_t suspect_hash; /* It is accessed atomically. */
 static bool marker_path(const char *kind, uint64_t content_hash, char ret[PATH_MAX])
 {
     snprintf(ret, PATH_MAX, "%s/%.8s-build-%016" PRIx64, data_dir, kind, content_hash);
-    return *data_dir != '\0' && content_hash != 0;
+    return *data_dir != '\0' && content_hash != 0 && !disk_owned_is_foreign(data_dir);
 }
 
 static bool is_counted(uint64_t content_hash)

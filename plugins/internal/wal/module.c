@@ -283,7 +283,6 @@ static void wal_module_close(struct server *server)
     snapshot_found_free(&wal_plugin_of(server)->checked_snapshot.found);
     if (server->wal_node != NULL) wal_node_close(server->wal_node);
     server->wal_node = NULL;
-    disk_owned_claim(NULL);
 }
 
 const struct module wal_module = {

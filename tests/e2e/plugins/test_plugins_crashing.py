@@ -11,7 +11,7 @@ from kit.cluster import Cluster
 from kit.life import install_life
 from kit.plugins import answer
 from kit.until import until
-from kit.wire import Closed
+from kit.wire import Closed, command
 
 pytestmark = pytest.mark.skipif(bool(where.sanitized()), reason="a sanitizer takes the signals for itself")
 # A background job of a shell ignores SIGQUIT, and a node would inherit that.
@@ -58,6 +58,21 @@ def test_a_signal_from_outside_is_logged_and_blames_no_policy(scene):
         assert node.info()["eviction_policy"] == "life"
         node.process.send_signal(number)
         assert node.ended() == -number and f"crashed: killed by {number.name} from process" in node.log()
+
+
+@pytest.mark.needs_wal
+def test_a_crash_leaves_no_marker_in_a_replaced_directory(scene):
+    install_life(scene.directory)
+    node, data = durable(scene, eviction__policy="life"), scene.directory / "data"
+    assert ask(node, "SET", "k", "v") == "OK"
+    node.process.send_signal(signal.SIGSTOP)
+    data.rename(scene.directory / "away")
+    data.mkdir()
+    with node.wire() as wire:
+        wire.send(command("SET", "poison:trap", "v"))
+        node.process.send_signal(signal.SIGCONT)
+        assert node.ended() != 0 and "crashed in a plugin" in node.log()
+    assert not list(data.iterdir())
 
 
 @pytest.mark.needs_wal

@@ -259,7 +259,10 @@ static int grow_segment(struct wal *wal, uint64_t bytes, struct error *error)
     struct segment *segment = current(wal);
     int rc = disk_zero(wal->settings.disk, wal->fd, segment->bytes, segment->bytes + bytes);
 
-    if (rc != 0) return error_set(error, LOOM_E_NOSPACE, "WAL lost: %s is gone", wal->dir);
+    if (rc != 0)
+        return error_set(error, LOOM_E_NOSPACE,
+                         "WAL lost: %s is gone, and its last segment cannot grow: %s", wal->dir,
+                         strerror(-rc));
     segment->sealed = false; /* A rotation may have failed halfway. The frames replace its seal. */
     segment->bytes += bytes;
     METRIC_ADD(wal->stats.disk_bytes, bytes);

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "plugins/internal/disk/disk_bounded.h"
 #include "plugins/internal/disk/disk_owned.h"
 #include "tests/kit/scratch.h"
 
@@ -42,7 +43,15 @@ Test(disk_owned, only_the_claimed_directory_is_changed)
     cr_assert_eq(disk_read_file(disk, dir, "file", text, sizeof text), 5);
     cr_assert_eq(disk->ops->make_dir(disk, scratch_path("database")), 0);
 
+    cr_assert_eq(symlink(file, scratch_path("link")), 0);
+    cr_assert(disk_owned_is_foreign(scratch_path("link")));
+    cr_assert(disk_owned_is_foreign(scratch_path("away/../data/new")));
+    cr_assert(!disk_owned_is_foreign(scratch_path("data/../away/file")));
+    cr_assert_eq(disk_bounded_save(dir, STATE_FILE_USERS, slice_of(NULL, 0), 60000), -ESTALE);
+
     move("data", "other");
+    cr_assert_eq(disk_bounded_save(dir, STATE_FILE_USERS, slice_of(NULL, 0), 60000), -ENOENT);
     move("away", "data");
     cr_assert_eq(disk->ops->unlink(disk, file), 0);
+    cr_assert_eq(disk_bounded_save(dir, STATE_FILE_USERS, slice_of(NULL, 0), 60000), 0);
 }
