@@ -15,9 +15,10 @@ static void emit_findings(struct console_request *request)
     for (uint64_t i = 0; i < token.n_elements; i++)
         json_push(&findings, emit_reply(&request->replies));
     if (token.n_elements == 0)
-        json_push(&findings, JSON_OF({"level", json_of_string("ok")}, {"check", json_of_string("")},
-                                     {"node", json_of_string("")},
-                                     {"text", json_of_string("no problems found")}));
+        json_push(&findings,
+                  JSON_OF({"level", json_of_string("ok")}, {"check", json_of_string("")},
+                          {"node", json_of_string("")},
+                          {"text", json_of_string("no problems found by the periodic checks")}));
     request->body = JSON_OF({"findings", findings});
 }
 

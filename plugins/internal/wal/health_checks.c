@@ -172,7 +172,8 @@ static int scrub_step(struct scrub_round *round, const struct wal_node *w, struc
 
 /* A round reads the part of the WAL that recovery would read: at full speed for LOOM.DOCTOR, and
  * otherwise slowly, once an hour. It stays at a bad frame until that is repaired, or a snapshot has
- * made it obsolete. */
+ * made it obsolete. A request during a requested round gets the next round, because damage may lie
+ * behind the present position, and a round that began again at each request might never end. */
 static void scrub_wal(struct diagnosis *d, const struct wal_node *w)
 {
     struct scrub_round *round = &wal_plugin_of(d->server)->scrub;
@@ -180,15 +181,16 @@ static void scrub_wal(struct diagnosis *d, const struct wal_node *w)
     struct error error;
     int rc = round->has_failed ? scrub_step(round, w, &error) : 0;
 
+    round->is_wanted |= d->is_requested;
     if (!round->has_failed) {
-        if (d->is_requested ? !round->is_requested
-                            : round->position >= round->end && now_ms >= round->next_ms)
+        if (round->is_wanted ? !round->is_requested
+                             : round->position >= round->end && now_ms >= round->next_ms)
             *round = (struct scrub_round){.end = wal_position(w->log),
                                           .next_ms = now_ms + SCRUB_EVERY_MS,
-                                          .is_requested = d->is_requested};
+                                          .is_requested = round->is_wanted};
         rc = scrub_step(round, w, &error);
     }
-    d->is_unfinished |= round->is_requested;
+    d->is_unfinished |= !round->has_failed && (round->is_requested || round->is_wanted);
     if (round->has_failed && (rc == LOOM_E_CORRUPT || rc == LOOM_E_IO))
         d->report(d, FINDING_BAD, NULL,
                   "restart would fail: %s. Run BGREWRITEAOF before the node stops, and check the "

@@ -49,6 +49,7 @@ struct scrub_round { /* The doctor's reading of the WAL (health_checks.c). */
     uint64_t position, end;
     uint64_t next_ms;  /* The next round begins then, by clock_boot_ms(), or on request. */
     bool is_requested; /* True while LOOM.DOCTOR waits for the end. */
+    bool is_wanted;    /* True if LOOM.DOCTOR has come after the beginning. */
     bool has_failed;
 };
 

@@ -1,7 +1,9 @@
 """This suite damages what a running node does not need, but its next start does. The doctor must say so in time."""
 import os
+import pathlib
 import shutil
 import signal
+import socket
 
 import pytest
 
@@ -141,6 +143,31 @@ def test_a_node_writes_nothing_into_the_directory_of_its_successor(scene):
 
 
 @pytest.mark.needs_wal
+def test_the_files_of_the_operator_stay_out_of_a_replaced_directory(scene):
+    old = Durable(scene)
+    data, link = old.directory, scene.directory / "link"
+    link.symlink_to(data)
+    data.mkdir(0o700)
+    (data / "users.acl").touch()
+    options = {"acl__file": link / "users.acl", "audit__dir": link / "audit", "audit__file_max": "64KiB",
+               "audit__keep": 2, "server__admin_socket": data / "socket"}
+    old.start(**options)
+    shutil.copytree(data.rename(scene.directory / "away"), data, ignore=shutil.ignore_patterns("socket"))
+
+    def contents():
+        return {path: path.is_file() and path.read_bytes() for path in data.rglob("*")}
+    with socket.socket(socket.AF_UNIX) as successor, old.node.wire() as wire:
+        successor.bind(str(data / "socket"))
+        successor.listen()
+        before = contents()
+        assert "Stale file handle" in wire.ask("ACL", "SAVE")
+        until(lambda: ask_all(wire, [("CONFIG", "SET", "server.max_clients", 77)] * 100)
+              and ("the data directory has been replaced" in old.node.log() or contents() != before), "a rotation")
+        old.node.stop(expect=4)
+        assert contents() == before
+
+
+@pytest.mark.needs_wal
 def test_a_stop_right_after_the_loss_is_no_success(scene):
     durable = Durable(scene)
     durable.start()
@@ -239,6 +266,39 @@ def test_each_run_reads_a_long_wal_to_its_end(scene):
     assert f"corrupt WAL segment {first.name}" in ctl(durable.node, "doctor", code=1)[0]
     flip(first, MIB)
     assert f"corrupt WAL segment {last.name}" in ctl(durable.node, "doctor", code=1)[0]
+
+
+@pytest.mark.needs_wal
+def test_a_run_that_begins_during_another_reads_the_whole_wal(scene):
+    hangs = scene.directory / "hangs"
+    durable = Durable(scene, env=preloaded(replay_hangs=hangs), snapshot__entries=0, snapshot__wal_size="1GiB",
+                      persistence__segment_size="16MiB")
+
+    def read_bytes():
+        return int(pathlib.Path(f"/proc/{durable.node.process.pid}/io").read_text().split()[1])
+    with durable.start().wire() as wire:
+        write_mib(wire, 40)
+        hangs.touch()
+        before = read_bytes()
+        wire.ask("LOOM.DOCTOR")
+        until(lambda: read_bytes() - before > MIB // 2, "the first run to pass the place of the damage")
+        flip(durable.segments()[0], MIB // 8)
+        wire.ask("LOOM.DOCTOR")
+        hangs.unlink()
+        said = until(lambda: "not checked" not in (text := str(wire.ask("LOOM.DOCTOR", "LAST"))) and text, "the result")
+    assert f"corrupt WAL segment {durable.segments()[0].name}" in said
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+def test_checks_that_do_not_end_are_no_success(scene):
+    hangs = scene.directory / "hangs"
+    node = Durable(scene, env=preloaded(replay_hangs=hangs), persistence__segment_size="4MiB").start()
+    write_mib(node.wire(), 2)
+    hangs.touch()
+    out, err = ctl(node, "doctor", code=1)[:2]
+    hangs.unlink()
+    assert "restart not checked" in out and "no problems" not in out and "the checks have not ended" in err
 
 
 @pytest.mark.needs_wal

@@ -147,7 +147,9 @@ int doctor_run(struct link *link, const struct ctl_args *args, struct error *err
         return error_set(error, LOOM_E_STATE, "%zu problem%s found", n_bad, n_bad == 1 ? "" : "s");
     n_warnings += report_unfinished_import(link, args->json);
     if (is_incomplete)
-        return error_set(error, LOOM_E_STATE, "the checks have not ended. Run the doctor again");
+        return error_set(error, LOOM_E_STATE,
+                         "the checks have not ended. Run the doctor again. If a program keeps "
+                         "sending LOOM.DOCTOR, let it send LOOM.DOCTOR LAST");
     if (n_warnings == 0) print_healthy(link, args->json, has_notes);
     return 0;
 }

@@ -211,7 +211,8 @@ static void print_status_text(const struct status *s)
     printf("evictions    %" PRIu64 "  (expired: %" PRIu64 ")\n", s->evictions, s->expired);
     print_disk(s);
     if (s->findings == NULL) puts("doctor       - (the node has refused LOOM.DOCTOR)");
-    else if (s->findings->elements == 0) puts("doctor       no problems found on this node");
+    else if (s->findings->elements == 0)
+        puts("doctor       no problems found by this node's periodic checks");
     for (size_t i = 0; s->findings != NULL && i < s->findings->elements; i++) {
         fputs(i == 0 ? "doctor       " : "             ", stdout);
         doctor_print_finding(s->findings->element[i]);
