@@ -36,35 +36,27 @@ static void on_unix_client(uv_poll_t *poll, int status, int events)
     else listen_refuse(server, fd, LISTEN_MAX_CLIENTS_ERROR);
 }
 
-static struct sockaddr_un address_of(const char *path)
+/* remove_stale() deletes a socket that a killed node left at this path. It never deletes a regular
+ * file, or the socket of a running node. */
+static void remove_stale(const struct sockaddr_un *at)
 {
-    struct sockaddr_un at = {.sun_family = AF_UNIX};
-
-    snprintf(at.sun_path, sizeof at.sun_path, "%s", path);
-    return at;
-}
-
-/* remove_stale() deletes a socket on which nothing listens. It never deletes a regular file, or the
- * socket of a running node, which may have taken over the path. */
-static void remove_stale(const char *path)
-{
-    const struct sockaddr_un at = address_of(path);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     struct stat st;
 
     if (fd < 0) return;
-    if (lstat(path, &st) == 0 && S_ISSOCK(st.st_mode) &&
-        connect(fd, (const struct sockaddr *)&at, sizeof at) != 0 && errno == ECONNREFUSED)
-        unlink(path);
+    if (lstat(at->sun_path, &st) == 0 && S_ISSOCK(st.st_mode) &&
+        connect(fd, (const struct sockaddr *)at, sizeof *at) != 0 && errno == ECONNREFUSED)
+        unlink(at->sun_path);
     close(fd);
 }
 
 int unix_listener_open(struct unix_listener *own, struct server *server, const char *setting,
                        struct error *error)
 {
-    struct sockaddr_un at = address_of(own->path);
+    struct sockaddr_un at = {.sun_family = AF_UNIX};
 
-    remove_stale(own->path);
+    snprintf(at.sun_path, sizeof at.sun_path, "%s", own->path);
+    remove_stale(&at);
     own->fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     own->is_bound = own->fd >= 0 && bind(own->fd, (struct sockaddr *)&at, sizeof at) == 0;
     /* No client can connect before listen(), so the file mode between bind() and chmod() does not
@@ -86,7 +78,7 @@ void unix_listener_close(struct unix_listener *own)
 {
     if (!own->is_bound) return;
     if (own->server != NULL) uv_close((uv_handle_t *)&own->poll, NULL);
+    unlink(own->path);
     close(own->fd);
-    remove_stale(own->path);
     own->is_bound = false;
 }

@@ -60,7 +60,7 @@ void incidents_audited(struct server *server, const struct audit_event *event)
     if (event->kind == AUDIT_LOGIN && event->outcome == AUDIT_DENIED)
         __atomic_fetch_add(&doctor->n_failed_logins, 1, __ATOMIC_RELAXED);
     if (kind == NULL) return;
-    if (event->outcome == AUDIT_ACCEPTED)
+    if (event->outcome == AUDIT_ACCEPTED && event->user.data != NULL)
         snprintf(text, sizeof text, "%.130s, by the user %.*s at %s", event->message,
                  (int)MIN(event->user.len, 40), event->user.len > 0 ? event->user.data : "",
                  event->from);

@@ -56,25 +56,18 @@ static int scripting_receive(void *cache, struct loom_slice message)
     return 0;
 }
 
-static void audit_flush(void *server, struct loom_slice name)
+/* The audit plugin sees only the commands of clients. A script's client may be on another node. */
+static bool scripting_audit_flush(const struct call *call)
 {
-    audit_report(server, &(struct audit_event){AUDIT_COMMAND, .outcome = AUDIT_DONE},
-                 "in a script: %.*s", (int)name.len, name.data);
-}
+    const struct audit_event event = {AUDIT_COMMAND, .outcome = AUDIT_ACCEPTED};
 
-/* The audit plugin sees only the commands of clients. A script's client may be on another node. The
- * event waits for the commit, because the script or a transaction around it may be rolled back. */
-static void scripting_report_flush(const struct command *flush, const struct call *call)
-{
-    const struct loom_slice name = slice_of_text(flush->name);
-
-    if (server_of(call) != NULL && !effects_hold(audit_flush, server_of(call), &name, 1))
-        audit_flush(server_of(call), name);
+    return server_of(call) == NULL ||
+           audit_report(server_of(call), &event, "in a script: %s", call->command->name);
 }
 
 static int scripting_attach(struct server *server, struct error *error)
 {
-    script_flushed = scripting_report_flush;
+    script_audit_flush = scripting_audit_flush;
     if (server->cluster != NULL)
         server->broadcast->listen(server->cluster, BROADCAST_SCRIPT, scripting_receive,
                                   local_scripts_of(server));

@@ -57,11 +57,9 @@ static bool script_must_stop(struct loom_script *script)
 
 static void script_roll_back(struct loom_script *script)
 {
-    struct script_run *run = script_run_of(script);
+    const struct unit *unit = &script_run_of(script)->unit;
 
-    if (!run->unit.has_savepoint) return;
-    effects_roll_back(&run->unit.savepoint);
-    run->flush = NULL;
+    if (unit->has_savepoint) effects_roll_back(&unit->savepoint);
 }
 
 void script_announce(struct server *server)
@@ -262,8 +260,6 @@ static void reply_killed(struct script_run *run)
     unit_reply_stopped(&run->unit, run->api_call.reply_start, true);
 }
 
-void (*script_flushed)(const struct command *flush, const struct call *call);
-
 void script_end(struct script_run *run)
 {
     const struct call *call = run->api_call.call;
@@ -277,7 +273,6 @@ void script_end(struct script_run *run)
         script_roll_back(&run->public);
         script_scope->is_preview = false;
     }
-    if (run->flush != NULL && script_flushed != NULL) script_flushed(run->flush, call);
     if (unit_end(&run->unit, start) != UNIT_RUNS) run->api_call.failed = true;
     if (run->locks != NULL && run->locks->has_conflict && run->unit.slow.is_killed)
         reply_killed(run);

@@ -68,7 +68,7 @@ struct script_run {
     /* The start of the last nested command's error, or empty. It is not in the statistics yet,
      * because it counts only once if the script returns it. */
     char last_error[32];
-    const struct command *flush; /* The widest flush that the script has run, or NULL. */
+    const struct command *flush; /* The widest flush that is in the audit log, or NULL. */
     uint32_t n_commands;
     uint64_t time_us; /* The reply to TIME, or 0 until the script has asked. */
     uint64_t n_nomem; /* The value of executor.n_nomem when the run began. */
@@ -129,8 +129,8 @@ bool script_move(struct script_run *run, enum script_need need, uint16_t slot);
 const char *script_check_keys(struct script_run *run, struct call *call);
 /* script_count_error() adds run->last_error to the statistics, and clears it. */
 void script_count_error(struct script_run *run);
-/* The server sets script_flushed at its start. It runs before a script with a flush ends. */
-extern void (*script_flushed)(const struct command *flush, const struct call *call);
+/* The server sets script_audit_flush at its start. It returns false to refuse the flush. */
+extern bool (*script_audit_flush)(const struct call *call);
 
 /* These functions implement the members `call` and `acl_check` of struct loom_script. */
 int script_call(struct loom_script *script, uint32_t argc, const struct loom_slice *argv,

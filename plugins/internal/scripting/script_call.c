@@ -10,6 +10,8 @@
 #include "plugins/internal/common/command_properties.h"
 #include "plugins/internal/scripting/script.h"
 
+bool (*script_audit_flush)(const struct call *call);
+
 /* ---- may it run? ----------------------------------------------------------------------------- */
 
 static bool nested_is(const struct command *def, const char *name)
@@ -127,6 +129,18 @@ static const char *nested_check_follower(struct script_run *run, const struct co
         return NULL;
     script_move(run, SCRIPT_NEEDS_TO_WRITE, 0);
     return "Write commands are not allowed on a follower";
+}
+
+/* nested_audit() records a flush before it runs, like that of a client. A loop of flushes must not
+ * displace other events, so a script gets at most one for FLUSHDB and one for FLUSHALL. */
+static const char *nested_audit(struct script_run *run, const struct call *call)
+{
+    if (!command_is_flush(call->command) || script_audit_flush == NULL || script_is_preview() ||
+        (run->flush != NULL && (run->flush == call->command || run->flush->shape == SHAPE_ALL_DBS)))
+        return NULL;
+    if (!script_audit_flush(call)) return "Cannot write the audit log, and audit.required is set";
+    run->flush = call->command;
+    return NULL;
 }
 
 /* ---- running it ------------------------------------------------------------------------------ */
@@ -337,6 +351,7 @@ int script_call(struct loom_script *script, uint32_t argc, const struct loom_sli
     if (error != NULL) script->poll(script);
     else if (!run->has_ended) script_locks_extend(run, &call);
     if (run->has_ended) return LOOM_E_CANCELLED;
+    if (error == NULL) error = nested_audit(run, &call);
     if (error != NULL) {
         nested_count(run, &call, (struct loom_slice){0});
         *ret = (struct loom_slice){error, strlen(error)};
@@ -346,10 +361,6 @@ int script_call(struct loom_script *script, uint32_t argc, const struct loom_sli
     nested_run(run, &call);
     int rc = nested_result(run, &call, ret);
 
-    if (rc != 0) return rc;
-    nested_count(run, &call, *ret);
-    if (command_is_flush(call.command) && *ret->data != '-' &&
-        (run->flush == NULL || call.command->shape == SHAPE_ALL_DBS))
-        run->flush = call.command;
-    return 0;
+    if (rc == 0) nested_count(run, &call, *ret);
+    return rc;
 }

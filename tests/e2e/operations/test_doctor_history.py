@@ -1,8 +1,10 @@
 """This suite tests the findings about what has been going wrong, and the history of such events."""
+import resource
 import signal
 
 import pytest
 
+from kit import audit_log
 from kit.cluster import Cluster, lead
 from kit.console import Console
 from kit.doctor import finding, findings, healthy
@@ -46,18 +48,29 @@ def test_changes_are_in_the_history_of_every_tool(start_all):
     assert "server.max_clients = 77" in [one["text"] for one in Console(nodes[0]).get("history")["events"]]
 
 
-@on(in_memory, with_a_wal, slow=(replicated,), server__transaction_max="1MiB")
-def test_a_script_has_one_event_for_the_flushes_that_remain(start):
+@on(in_memory, with_a_wal, slow=(replicated,))
+def test_a_loop_of_flushes_has_one_event_for_each_command(start):
     """With several Raft groups, and in cache mode, a script cannot flush."""
     node = start()
-    fill = "for i = 1, 99 do redis.call('set', KEYS[1], string.rep(i, 1e5)) end"
+    node.wire().ask("EVAL", "for i = 1, 9 do redis.call(i == 5 and 'flushall' or 'flushdb') end", 0)
+    assert sorted(one["text"] for one in history(node) if one["kind"] == "command") == \
+        ["in a script: flushall", "in a script: flushdb"]
+
+
+def test_the_flush_of_a_script_is_recorded_before_it_runs(scene):
+    """An event after the commit could be lost with the leader, and an earlier `done` could be rolled back."""
+    node = scene.node(audit__dir=scene.directory / "audit", audit__required="true", server__transaction_max="1MiB",
+                      prefix=("env", "--ignore-signal=XFSZ"))
+    flush = "EVAL", "return redis.call('flushdb')", 0
+    fill = "EVAL", "for i = 1, 99 do redis.call('set', i, string.rep('x', 1e5)) end", 0
     with node.wire() as wire:
-        assert wire.ask("SET", "k", 1) == "OK"
-        wire.ask("EVAL", f"redis.call('flushdb') {fill}", 1, "k")
-        ask_all(wire, [("MULTI",), ("EVAL", "redis.call('flushdb')", 1, "k"), ("EVAL", fill, 1, "k"), ("EXEC",)])
+        ask_all(wire, [("SET", "k", 1), ("MULTI",), flush, fill, ("EXEC",)])
+        assert [line["outcome"] for line in audit_log.lines(scene.directory / "audit")
+                if line["what"] == "in a script: flushdb"] == ["accepted"]
+        resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (100, resource.RLIM_INFINITY))
+        assert "audit.required" in wire.ask(*flush)
+        resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
         assert wire.ask("GET", "k") == b"1"
-        wire.ask("EVAL", "for i = 1, 9 do redis.call(i == 5 and 'flushall' or 'flushdb') end", 1, "k")
-    assert [one["text"] for one in history(node) if one["kind"] == "command"] == ["in a script: flushall"]
 
 
 def test_a_flood_of_one_kind_displaces_no_other(scene):
