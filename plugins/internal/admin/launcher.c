@@ -2,6 +2,7 @@
 #include "plugins/internal/admin/launcher.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "core/base/log.h"
@@ -172,9 +173,16 @@ int launcher_write_pid(struct server *server, struct error *error)
     return 0;
 }
 
+/* Another node may have taken over the path. */
 void launcher_remove_pid(struct server *server)
 {
-    if (admin_of(server)->has_pid_file) unlink(launcher_config_of(server->config)->pid_file);
+    const char *path = launcher_config_of(server->config)->pid_file;
+    FILE *file = admin_of(server)->has_pid_file ? fopen(path, "re") : NULL;
+    char line[16];
+
+    if (file == NULL) return;
+    if (fgets(line, sizeof line, file) != NULL && strtol(line, NULL, 10) == getpid()) unlink(path);
+    fclose(file);
 }
 
 int launcher_detach(struct server *server, struct error *error)

@@ -58,7 +58,8 @@ int unix_listener_open(struct unix_listener *own, struct server *server, const c
     snprintf(at.sun_path, sizeof at.sun_path, "%s", own->path);
     remove_stale(&at);
     own->fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    own->is_bound = own->fd >= 0 && bind(own->fd, (struct sockaddr *)&at, sizeof at) == 0;
+    own->is_bound = own->fd >= 0 && bind(own->fd, (struct sockaddr *)&at, sizeof at) == 0 &&
+                    lstat(own->path, &own->file) == 0;
     /* No client can connect before listen(), so the file mode between bind() and chmod() does not
      * matter. */
     bool listens = own->is_bound && chmod(own->path, own->mode) == 0 &&
@@ -76,9 +77,14 @@ int unix_listener_open(struct unix_listener *own, struct server *server, const c
 
 void unix_listener_close(struct unix_listener *own)
 {
+    struct stat now;
+
     if (!own->is_bound) return;
     if (own->server != NULL) uv_close((uv_handle_t *)&own->poll, NULL);
-    unlink(own->path);
+    /* Another node may have taken over the path. */
+    if (lstat(own->path, &now) == 0 && now.st_ino == own->file.st_ino &&
+        now.st_dev == own->file.st_dev)
+        unlink(own->path);
     close(own->fd);
     own->is_bound = false;
 }

@@ -3,6 +3,8 @@
 #ifndef PLUGINS_INTERNAL_COMMON_UNIX_LISTENER_H
 #define PLUGINS_INTERNAL_COMMON_UNIX_LISTENER_H
 
+#include <sys/stat.h>
+
 #include "core/server/server.h"
 
 struct unix_listener {
@@ -15,6 +17,7 @@ struct unix_listener {
     uint32_t n_accepted;
     struct server *server; /* It is not NULL while the socket is polled. */
     bool is_bound;
+    struct stat file; /* The attributes of the socket when it was bound. */
     int fd;
     uv_poll_t poll;
 };

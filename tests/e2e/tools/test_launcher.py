@@ -141,6 +141,13 @@ def test_loomcache_points_to_the_launcher(scene):
         assert node.ended() == 2 and "loomcache-launcher redis-server" in node.log() and "hunter2" not in node.log()
 
 
+def test_a_stop_leaves_the_pid_file_of_a_successor(scene):
+    node = launcher.start(scene, "--pidfile", "pid")
+    (scene.directory / "pid").write_text("1\n")
+    node.stop()
+    assert (scene.directory / "pid").exists()
+
+
 def test_a_node_behaves_like_redis(scene):
     conf = scene.file("redis.conf", "save 900 1\nmaxmemory 64mb\nmaxmemory-policy volatile-lru\npidfile pid\n"
                                     'notify-keyspace-events Ex\nuser app on ">a b" ~app:* +get "(+set ~b:*)"\n')
