@@ -1,4 +1,5 @@
 """This suite damages what a running node does not need, but its next start does. The doctor must say so in time."""
+import concurrent.futures
 import os
 import pathlib
 import shutil
@@ -287,6 +288,37 @@ def test_a_run_that_begins_during_another_reads_the_whole_wal(scene):
         hangs.unlink()
         said = until(lambda: "not checked" not in (text := str(wire.ask("LOOM.DOCTOR", "LAST"))) and text, "the result")
     assert f"corrupt WAL segment {durable.segments()[0].name}" in said
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+@pytest.mark.elections
+def test_a_member_that_returns_during_a_run_reads_its_wal(scene):
+    hangs = scene.directory / "hangs"
+    cluster = Cluster(scene, snapshot__entries=0, persistence__segment_size="4MiB")
+    for i in range(3):
+        cluster.start(i, env=preloaded(replay_hangs=hangs) if i == 0 else {})
+    first = cluster.ready().nodes[0]
+    lead(cluster.calm(), 0)
+    write_mib(first.wire(), 2)
+    segment = min(cluster.directory_of(2).glob("*.dat"))
+    until(lambda: any(segment.read_bytes()[MIB:2 * MIB]) and not findings(first), "the third copy")
+    cluster.pause(2)
+    flip(segment, MIB // 2)
+
+    def last():
+        """A request without LAST would wait in the socket of the paused member."""
+        with first.wire(limit_s=30) as wire:
+            return str(wire.ask("LOOM.DOCTOR", "LAST"))
+    until(lambda: "node_unreachable" in last(), "the member to be missed")
+    hangs.touch()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        run = pool.submit(ctl, first, "doctor", code=1)
+        until(lambda: "restart_unchecked" in last(), "the run to begin")
+        cluster.resume(2)
+        until(lambda: "node_unreachable" not in last(), "the member to return")
+        hangs.unlink()
+    assert "no problems" not in run.result()[0]
 
 
 @pytest.mark.slow

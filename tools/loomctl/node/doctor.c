@@ -110,10 +110,22 @@ static bool has_unchecked(const redisReply *list, const char *level)
     return false;
 }
 
-/* A node checks its files in the background, so that it delays no client. */
+static size_t count_silent(const redisReply *list)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; i < list->elements; i++)
+        n += slice_is(link_text(list->element[i], "check"), "node_silent") ||
+             slice_is(link_text(list->element[i], "check"), "node_unreachable");
+    return n;
+}
+
+/* A node checks its files in the background, so that it delays no client. A member that returns
+ * meanwhile has missed the request, which must then be repeated. */
 static int ask_until_checked(struct link *link, redisReply **ret, struct error *error)
 {
     int rc = link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("LOOM.DOCTOR"), ret, error);
+    size_t n_silent = rc == 0 ? count_silent(*ret) : 0;
 
     for (unsigned n = 1; rc == 0 && n < CHECK_ATTEMPTS && has_unchecked(*ret, "note"); n++) {
         if (n == QUIET_ATTEMPTS && isatty(STDERR_FILENO))
@@ -122,6 +134,11 @@ static int ask_until_checked(struct link *link, redisReply **ret, struct error *
         *ret = NULL;
         usleep(CHECK_PAUSE_MS * 1000);
         rc = link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("LOOM.DOCTOR", "LAST"), ret, error);
+        if (rc != 0 || count_silent(*ret) >= n_silent) continue;
+        freeReplyObject(*ret);
+        *ret = NULL;
+        rc = link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("LOOM.DOCTOR"), ret, error);
+        if (rc == 0) n_silent = count_silent(*ret);
     }
     return rc;
 }
