@@ -59,8 +59,8 @@ static bool drain_is_over(struct shutdown *s, bool late)
     SOURCES_EACH (source)
         if ((is_over || late) && backlog_oldest_ms(source) != 0)
             LOG_WARN("source",
-                     "backlog not drained: source %s has %zu pending writes. They stay in the WAL, "
-                     "and are stored by the next leader or after a restart",
+                     "backlog not drained: source %s has %zu pending writes. The next leader or a "
+                     "restart stores them, unless the WAL is lost",
                      source->name, source->backlog.by_name.n);
     pthread_mutex_unlock(&sources.lock);
     shutdown_set_outcome(s, "pending writes left: %" PRId64, LOAD_RELAXED(reserve.n_pending));

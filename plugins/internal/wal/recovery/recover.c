@@ -398,7 +398,7 @@ static void on_space(void *arg, bool accepts, const struct error *why)
     __atomic_store_n(&w->disk_space_changed, 1, __ATOMIC_RELEASE);
     /* Replies may have been held back while the disk was full. */
     if (accepts) on_durable(arg, 0);
-    if (accepts) LOG_INFO("wal", "disk space available again: writes are accepted");
+    if (accepts) LOG_INFO("wal", "writes are accepted again");
     else LOG_ERROR("wal", "writes are refused: %s", why != NULL ? why->text : "the disk is full");
 }
 
