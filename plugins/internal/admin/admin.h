@@ -34,7 +34,7 @@ struct admin {
     struct apply_jobs jobs;
     uv_signal_t hangup;            /* hangup.data points to the server while SIGHUP is handled. */
     struct control_job hangup_job; /* Its run() is NULL unless it is queued. */
-    bool has_pid_file;
+    FILE *pid_file;                /* It stays open, so that no other file gets its inode. */
     /* The first error of the last reload, or "". A lock in reload.c protects it. */
     char reload_error[FINDING_TEXT_BYTES / 2];
 };

@@ -2,7 +2,7 @@
 #include "plugins/internal/admin/launcher.h"
 
 #include <errno.h>
-#include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "core/base/log.h"
@@ -10,6 +10,7 @@
 #include "core/server/loop.h"
 #include "plugins/internal/acl/renames.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/common/disk.h"
 
 struct launcher_config {
     const char *save, *pid_file, *renames, *dbfilename, *appendfilename, *appenddirname;
@@ -161,27 +162,26 @@ int launcher_load_renames(struct server *server, struct error *error)
 int launcher_write_pid(struct server *server, struct error *error)
 {
     const char *path = launcher_config_of(server->config)->pid_file;
+    struct stat old;
 
     (void)error;
     if (*path == '\0') return 0;
-    FILE *file = fopen(path, "we");
+    /* A new inode tells a node that is still running that the file is no longer its own. */
+    if (lstat(path, &old) == 0 && S_ISREG(old.st_mode)) unlink(path);
+    FILE *file = admin_of(server)->pid_file = fopen(path, "we");
 
-    admin_of(server)->has_pid_file = file != NULL;
-    if (file != NULL) fprintf(file, "%d\n", (int)getpid());
-    if (file == NULL || fclose(file) != 0)
+    if (file == NULL || fprintf(file, "%d\n", (int)getpid()) < 0 || fflush(file) != 0)
         LOG_WARN("server", "cannot write the pid file %s: %s", path, strerror(errno));
     return 0;
 }
 
-/* Another node may have taken over the path. */
 void launcher_remove_pid(struct server *server)
 {
     const char *path = launcher_config_of(server->config)->pid_file;
-    FILE *file = admin_of(server)->has_pid_file ? fopen(path, "re") : NULL;
-    char line[16];
+    FILE *file = admin_of(server)->pid_file;
 
     if (file == NULL) return;
-    if (fgets(line, sizeof line, file) != NULL && strtol(line, NULL, 10) == getpid()) unlink(path);
+    if (disk_real()->ops->size_at(disk_real(), path, fileno(file)) >= 0) unlink(path);
     fclose(file);
 }
 

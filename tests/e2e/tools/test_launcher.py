@@ -142,10 +142,13 @@ def test_loomcache_points_to_the_launcher(scene):
 
 
 def test_a_stop_leaves_the_pid_file_of_a_successor(scene):
-    node = launcher.start(scene, "--pidfile", "pid")
-    (scene.directory / "pid").write_text("1\n")
-    node.stop()
-    assert (scene.directory / "pid").exists()
+    pid_file = scene.directory / "pid"
+    (scene.directory / "new").mkdir()
+    old, new = (launcher.start(scene, "--pidfile", pid_file, "--dir", name) for name in (".", "new"))
+    old.stop()
+    assert pid_file.read_text() == f"{new.process.pid}\n"
+    new.stop()
+    assert not pid_file.exists()
 
 
 def test_a_node_behaves_like_redis(scene):
