@@ -69,6 +69,7 @@ struct script_run {
      * because it counts only once if the script returns it. */
     char last_error[32];
     const struct command *flush; /* The widest flush that is in the audit log, or NULL. */
+    bool may_not_flush;          /* True if the audit log has refused a flush. */
     uint32_t n_commands;
     uint64_t time_us; /* The reply to TIME, or 0 until the script has asked. */
     uint64_t n_nomem; /* The value of executor.n_nomem when the run began. */

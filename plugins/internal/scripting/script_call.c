@@ -138,7 +138,8 @@ static const char *nested_audit(struct script_run *run, const struct call *call)
     if (!command_is_flush(call->command) || script_audit_flush == NULL || script_is_preview() ||
         (run->flush != NULL && (run->flush == call->command || run->flush->shape == SHAPE_ALL_DBS)))
         return NULL;
-    if (!script_audit_flush(call)) return "Cannot write the audit log, and audit.required is set";
+    run->may_not_flush = run->may_not_flush || !script_audit_flush(call);
+    if (run->may_not_flush) return "Cannot write the audit log, and audit.required is set";
     run->flush = call->command;
     return NULL;
 }

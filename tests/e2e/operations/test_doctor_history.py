@@ -69,8 +69,10 @@ def test_the_flush_of_a_script_is_recorded_before_it_runs(scene):
                 if line["what"] == "in a script: flushdb"] == ["accepted"]
         resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (100, resource.RLIM_INFINITY))
         assert "audit.required" in wire.ask(*flush)
+        wire.ask("EVAL", "for i = 1, 9 do redis.pcall('flushall') redis.pcall('flushdb') end", 0)
         resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
         assert wire.ask("GET", "k") == b"1"
+    assert [one["text"] for one in history(node)].count("in a script: flushall") == 1
 
 
 def test_a_flood_of_one_kind_displaces_no_other(scene):
