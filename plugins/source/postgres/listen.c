@@ -153,6 +153,15 @@ static const char faults_sql[] =
 #define DIGEST_OF(rows)                                                                            \
     "(SELECT sha256(convert_to(string_agg(state, ',' ORDER BY state), 'UTF8')) FROM " rows ")"
 
+/* The result of `load` can depend on these settings. */
+#define SESSION_SETTINGS_SQL                                                                       \
+    "unnest('{search_path, TimeZone, DateStyle, IntervalStyle, timezone_abbreviations, "           \
+    "  extra_float_digits, bytea_output, lc_monetary, lc_numeric, lc_time}'::text[]) name"
+
+/* A reload of the server's configuration does not change what a session has set itself. */
+static const char keep_settings_sql[] =
+    "SELECT set_config(name, current_setting(name), false) FROM " SESSION_SETTINGS_SQL;
+
 /* These states can change and return without a trace: the settings, and the objects that could join
  * a table or take over a name. Each batch of loads reads them, so they do without objects_sql. */
 #define TRANSIENT_SQL                                                                              \
@@ -167,9 +176,7 @@ static const char faults_sql[] =
     "  UNION ALL SELECT concat_ws(' ', oid, xmin) FROM pg_operator WHERE oid >= 16384 "            \
     "  UNION ALL SELECT concat_ws(' ', oid, xmin) FROM pg_cast WHERE oid >= 16384 "                \
     "  UNION ALL SELECT name FROM unnest(current_schemas(false)) name WHERE name !~ '^pg_temp' "   \
-    "  UNION ALL SELECT name || current_setting(name) FROM unnest('{search_path, TimeZone, "       \
-    "    DateStyle, IntervalStyle, timezone_abbreviations, extra_float_digits, bytea_output, "     \
-    "    lc_monetary, lc_numeric, lc_time}'::text[]) name) "
+    "  UNION ALL SELECT name || current_setting(name) FROM " SESSION_SETTINGS_SQL ") "
 
 static const char transient_sql[] = "PREPARE transient " BEGINNING_SQL TRANSIENT_SQL
                                     "SELECT encode(" DIGEST_OF("transient") ", 'hex')";
@@ -346,8 +353,9 @@ static bool prepare_catalog_query(struct pg_connection *connection, const char *
 
 bool pg_prepare_digest(struct pg_connection *connection)
 {
-    connection->has_digest =
-        connection->has_digest || run_statement(connection, "read the catalog", transient_sql);
+    connection->has_digest = connection->has_digest ||
+                             (run_statement(connection, "keep the settings", keep_settings_sql) &&
+                              run_statement(connection, "read the catalog", transient_sql));
     return connection->has_digest;
 }
 
@@ -542,7 +550,8 @@ void pg_listen(void *self, void *worker, struct loom_source_changes *changes)
         has_succeeded = run_heartbeat(&listener) && notify_all_rows(&listener);
     }
     if (!has_succeeded) {
-        options->is_subscribed = false;
+        /* The other workers must not keep their settings while nothing compares them. */
+        if (atomic_exchange(&options->is_subscribed, false)) options->n_subscriptions++;
         pg_disconnect(connection);
         changes->failed(changes, "%s", connection->message);
     } else if (listener.is_altered || listener.n_changes > REPORTS_MAX) {

@@ -60,7 +60,8 @@ void pg_listen(void *self, void *worker, struct loom_source_changes *changes);
 
 /* The heartbeats miss a change that is undone between two of them without a trace in the catalog,
  * so each batch of loads computes a digest of such states. pg_prepare_digest() is like
- * pg_prepare(). pg_send_digest() queues two statements. The result of the second is the digest. */
+ * pg_prepare(), and also makes the session keep its present settings. pg_send_digest() queues two
+ * statements. The result of the second is the digest. */
 bool pg_prepare_digest(struct pg_connection *connection);
 bool pg_send_digest(struct pg_connection *connection, const struct pg_proof *proof);
 

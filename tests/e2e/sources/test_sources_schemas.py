@@ -316,29 +316,66 @@ def test_a_change_that_is_undone_between_two_heartbeats(scene, start_all, cases)
     schemas.await_cached(name)
 
 
-@on(slow=(in_memory,))
-def test_a_change_that_is_undone_during_a_slow_load(scene, start_all):
-    """The digest at the end of the batch comes too late to see the change. The id 3 takes hours to load."""
-    case = UNDONE["timezone"]
-    case = dataclasses.replace(case, setup=case.setup + "; INSERT INTO t VALUES (3, 'old')", load=case.load + """
+def with_slow_rows(scene, start_all, case):
+    """Returns the Schemas of a case in which a row with an id from 3 on takes hours to load."""
+    case = dataclasses.replace(case, load=case.load + """
         AND (SELECT count(*) FROM generate_series(0, id / 3 * 400000) a, generate_series(0, id / 3 * 400000) b) > 0""")
     schemas = Schemas(scene, start_all, {"s": case}, "15s")
     schemas.await_cached("s")
+    return schemas
+
+
+def cancel_slow_row(schemas, first):
+    """Waits for the load of a slow row, calls first(), and cancels that load."""
     slow = ("FROM pg_stat_activity WHERE usename = 's' AND state = 'active' AND query ~ 'count.*400000' "
             "AND query_start < now() - interval '0.2 s'")
+    (pid, began), = until(lambda: schemas.database.sql(f"SELECT pid, query_start::text {slow}"), "the slow row")
+    first()
+    schemas.database.sql(f"SELECT pg_cancel_backend({pid})")
+    until(lambda: (pid, began) not in schemas.database.sql(f"SELECT pid, query_start::text {slow}"), "its end")
 
-    def apply(change, zone):
-        schemas.sql("s", change)
+
+@on(slow=(in_memory,))
+def test_a_change_that_is_undone_during_a_slow_load(scene, start_all):
+    """The digest at the end of the batch comes too late to see the change."""
+    schemas = with_slow_rows(scene, start_all, UNDONE["shadowed"])
+    with schemas.nodes[0].wire() as wire:
+        schemas.sql("s", UNDONE["shadowed"].change + "; INSERT INTO s_first.t VALUES (3, 'new')")
+        wire.send(command("MGET", "s:2", "s:3"))
+        cancel_slow_row(schemas, lambda: schemas.sql("s", "ALTER SCHEMA s_first RENAME TO away"))
+        wire.reply()
+        until(lambda: wire.ask("GET", "s:2") == b"old", "the value of the restored schema", 30)
+
+
+@on(slow=(in_memory,))
+def test_a_setting_that_changes_and_returns_within_one_batch(scene, start_all):
+    """The id 2 is loaded between two slow rows, so no digest of its batch sees the other time zone."""
+    case = UNDONE["timezone"]
+    case = dataclasses.replace(case, setup=case.setup + "; INSERT INTO t VALUES (3, 'old'), (4, 'old')")
+    schemas = with_slow_rows(scene, start_all, case)
+
+    def apply(slow_id, zone):
+        schemas.sql("s", f"DELETE FROM t WHERE id = {slow_id}; {RELOAD(zone)}")
         until(lambda: schemas.database.sql("SHOW timezone") == [(zone,)], f"the time zone {zone}")
 
     with schemas.nodes[0].wire() as wire:
-        apply(case.change, "Asia/Tokyo")
-        wire.send(command("MGET", "s:2", "s:3"))
-        until(lambda: schemas.database.sql(f"SELECT 1 {slow}"), "the slow row")
-        apply(case.repair, "UTC")
-        schemas.database.sql(f"DELETE FROM s.t WHERE id = 3; SELECT pg_cancel_backend(pid) {slow}")
+        wire.send(command("MGET", "s:3", "s:2", "s:4"))
+        cancel_slow_row(schemas, lambda: apply(3, "Asia/Tokyo"))
+        cancel_slow_row(schemas, lambda: apply(4, "UTC"))
         wire.reply()
         until(lambda: wire.ask("GET", "s:2") == b"old", "the value of the restored setting", 30)
+
+
+@on(slow=(in_memory,))
+def test_loads_follow_a_setting_while_the_listener_is_down(scene, start_all):
+    case = GLOBAL_MIGRATIONS["timezone"]
+    schemas = Schemas(scene, start_all, {"s": case}, "1s")
+    schemas.await_cached("s")
+    schemas.database.sql("""REVOKE TEMPORARY ON DATABASE postgres FROM PUBLIC; SELECT pg_terminate_backend(pid)
+                            FROM pg_stat_activity WHERE usename = 's' AND query !~ '^PREPARE transient'""")
+    schemas.await_refusal("s")
+    schemas.sql("s", case.change)
+    schemas.await_value("s", "new")
 
 
 @on(slow=(in_memory,))
