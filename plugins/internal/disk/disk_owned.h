@@ -6,7 +6,7 @@
  * returns -ENOENT. Reads, open files and other paths are not affected.
  *
  * Thread: any.
- * Cost: one stat() for each such call. */
+ * Cost: one stat() and one fstat() for each such call. */
 #ifndef PLUGINS_INTERNAL_DISK_DISK_OWNED_H
 #define PLUGINS_INTERNAL_DISK_DISK_OWNED_H
 

@@ -38,8 +38,6 @@ static const char *kind_of_change(const struct audit_event *event)
     /* loomctl and the console also send these commands to read. */
     if (event->kind == AUDIT_COMMAND && strncmp(event->message, "loom.", strlen("loom.")) == 0)
         return NULL;
-    if (event->kind == AUDIT_COMMAND && event->outcome == AUDIT_DONE)
-        return event->is_ordinary ? NULL : "command";
     if (event->kind == AUDIT_COMMAND || (event->kind == AUDIT_MEMBER && event->session != NULL))
         return event->outcome == AUDIT_ACCEPTED && !event->is_ordinary ? "command" : NULL;
     if (event->kind == AUDIT_USER) return event->outcome == AUDIT_DONE ? "users" : NULL;

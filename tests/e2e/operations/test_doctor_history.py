@@ -50,7 +50,7 @@ def test_changes_are_in_the_history_of_every_tool(start_all):
 
 @on(in_memory, with_a_wal, slow=(replicated,))
 def test_a_loop_of_flushes_has_one_event_for_each_command(start):
-    """With several Raft groups, and in cache mode, a script cannot flush."""
+    """The other modes have several groups, and so refuse FLUSHALL in a script."""
     node = start()
     node.wire().ask("EVAL", "for i = 1, 9 do redis.call(i == 5 and 'flushall' or 'flushdb') end", 0)
     assert sorted(one["text"] for one in history(node) if one["kind"] == "command") == \
